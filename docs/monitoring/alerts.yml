@@ -234,9 +234,19 @@ groups:
         annotations:
           summary: "Node {{ $labels.follower }} lacks {{ $value }} entries of a group led by {{ $labels.instance }}."
 
-      # By default a node refuses puts when less than 5 % of its disk are free.
+      - alert: AspenTableFilling
+        expr: aspen_table_fill_ratio > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The table of {{ $labels.table }} on {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
+
+      # By default a node refuses puts when less than 5 % of its disk, or only its reserve, is free.
       - alert: AspenDiskNearlyFull
-        expr: aspen_disk_free_bytes < 0.1 * aspen_disk_size_bytes
+        expr: |
+          aspen_disk_free_bytes < 0.1 * aspen_disk_size_bytes
+            or aspen_disk_free_bytes < clamp_max(0.375 * aspen_disk_size_bytes, 192 * 1024 * 1024)
         for: 5m
         labels:
           severity: critical

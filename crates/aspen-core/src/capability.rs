@@ -46,6 +46,8 @@ capabilities! {
     RANGE_LOCKS = "range-locks";
     /// State files that hold their keys in sorted runs.
     SORTED_RUNS = "sorted-runs";
+    /// Leases for locks and queues in a shard that is full of keys with a TTL.
+    LEASE_RESERVE = "lease-reserve";
 }
 
 impl fmt::Display for Capability {

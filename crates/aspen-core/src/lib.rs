@@ -65,9 +65,13 @@ pub mod turn;
 #[doc(hidden)]
 pub mod etcd;
 #[doc(hidden)]
+pub mod memory;
+#[doc(hidden)]
 pub mod progress;
 #[doc(hidden)]
 pub mod trace;
+#[doc(hidden)]
+pub mod upkeep;
 
 mod command;
 mod duration_histogram;

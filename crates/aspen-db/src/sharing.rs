@@ -47,8 +47,14 @@ pub(crate) enum Sharing {
 pub(crate) async fn open(builder: Builder) -> Result<Aspen> {
     let is_private = builder.address.is_none();
     let file = HostFile::open(&builder.dir).await?;
-    let mut participant =
-        Participant { builder, file, channel: Arc::default(), host: None, node: None };
+    let mut participant = Participant {
+        builder,
+        file,
+        channel: Arc::default(),
+        host: None,
+        node: None,
+        unannounced: None,
+    };
     let ticket = participant.find_host().await?;
     let client =
         Client::over(participant.channel.clone(), ticket, participant.builder.client.clone());
@@ -71,6 +77,8 @@ struct Participant {
     /// The ticket of the latest host, which may be this one.
     host: Option<Ticket>,
     node: Option<Node>,
+    /// What this host has failed to write into the file.
+    unannounced: Option<Announcement>,
 }
 
 impl Participant {
@@ -109,8 +117,17 @@ impl Participant {
     }
 
     /// Also gives up the directory after a disk error, from which only a new start recovers.
-    async fn host_until(&self, node: Node, stopped: &mut oneshot::Receiver<()>) -> ControlFlow<()> {
-        let next = match select(stopped, pin!(node.failed())).await {
+    async fn host_until(
+        &mut self,
+        node: Node,
+        stopped: &mut oneshot::Receiver<()>,
+    ) -> ControlFlow<()> {
+        let unannounced = self.unannounced.take();
+        let serving = async {
+            let announcing = pin!(self.announce_later(unannounced));
+            select(pin!(node.failed()), announcing).await.factor_first().0
+        };
+        let next = match select(stopped, pin!(serving)).await {
             Either::Left(_) => ControlFlow::Break(()),
             // After a restart or a takeover, open handles would continue on other data.
             Either::Right((_, stopped)) if node.lost_files().await.is_some() => {
@@ -126,6 +143,15 @@ impl Participant {
         node.shutdown().await;
         self.file.unlock().await;
         next
+    }
+
+    async fn announce_later<Never>(&self, announcement: Option<Announcement>) -> Never {
+        while let Some(announcement) = &announcement
+            && self.file.announce(announcement).await.is_err()
+        {
+            runtime::sleep(FAILURE_PAUSE).await;
+        }
+        std::future::pending().await
     }
 
     async fn check(&mut self) -> Result<()> {
@@ -192,13 +218,16 @@ impl Participant {
         }
     }
 
-    async fn announce(&self, node: &Node) -> Result<Ticket> {
+    async fn announce(&mut self, node: &Node) -> Result<Ticket> {
         let issued = node.ticket(Rights::Admin)?.parse();
         let issued: Ticket = issued.map_err(|error| Error::new(ErrorKind::Bug, error))?;
         // The registry may still have the previous host's address.
         let ticket = Ticket { peers: vec![PeerAddress::from(&node.record())], ..issued };
         let announcement = Announcement { address: self.builder.address, ticket };
-        self.file.announce(&announcement).await?;
+        if self.file.announce(&announcement).await.is_err() {
+            // On a full disk, this process must still be able to read. Others wait for the file.
+            self.unannounced = Some(announcement.clone());
+        }
         Ok(announcement.ticket)
     }
 

@@ -52,6 +52,15 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the replica's position, or why the replica cannot be used.
     fn state(&self) -> Result<ReplicaState, ReadError>;
 
+    /// See [`aspen_core::upkeep::UpkeepRecord::aged_revision`].
+    fn aged_revision(
+        &self,
+        _interval: std::time::Duration,
+        _age: std::time::Duration,
+    ) -> Option<aspen_core::Revision> {
+        None
+    }
+
     /// Returns whether the group can commit, as far as the replica knows.
     fn has_leader(&self) -> bool;
 

@@ -74,6 +74,11 @@ impl Charge {
         Err(Error::TOO_MANY_REQUESTS)
     }
 
+    /// Returns the size of the whole budget.
+    pub(crate) fn max(&self) -> usize {
+        self.budget.max
+    }
+
     pub(crate) fn amount(&self) -> usize {
         self.amount
     }

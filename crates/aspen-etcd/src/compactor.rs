@@ -2,7 +2,6 @@
 //!
 //! Every gateway applies its own rule whoever leads, so the shortest retention holds.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use aspen_core::etcd::EtcdCommand;
@@ -12,6 +11,9 @@ use crate::Gateway;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(300);
+
+/// How often the age of revisions is checked.
+const TICK: Duration = Duration::from_secs(1);
 
 /// How much history automatic compaction keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,14 +31,12 @@ impl Gateway {
             Some(AutoCompaction::Periodic(age)) => (age, 0, age / 10),
             Some(AutoCompaction::Revisions(kept)) => (Duration::ZERO, kept, INTERVAL_MAX),
         };
-        let mut samples = VecDeque::new();
+        let interval = interval.clamp(INTERVAL_MIN, INTERVAL_MAX);
         loop {
-            runtime::sleep(interval.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+            runtime::sleep(interval.min(TICK)).await;
             let Ok(state) = self.state_now() else { continue };
-            let now = runtime::now();
-            samples.push_back((now, Revision::new(state.revision.get().saturating_sub(kept))));
-            let old = samples.partition_point(|(taken, _)| now.duration_since(*taken) >= age);
-            let target = samples.drain(..old).next_back().map(|(_, revision)| revision);
+            let aged = self.backend.aged_revision(interval, age);
+            let target = aged.map(|revision| Revision::new(revision.get().saturating_sub(kept)));
             if let Some(target) = target.filter(|target| *target > state.horizon.next())
                 && let Err(error) = self.backend.propose(EtcdCommand::Compact(target)).await
             {

@@ -58,6 +58,9 @@ pub struct GatewayOptions {
     pub min_lease_ttl_s: u32,
     /// Where snapshots are sorted; the system's temporary directory by default.
     pub temporary_dir: Option<PathBuf>,
+    /// The memory for requests and unread responses, up to the default.
+    #[doc(hidden)]
+    pub memory_bytes_max: usize,
 }
 
 impl Default for GatewayOptions {
@@ -70,6 +73,7 @@ impl Default for GatewayOptions {
             token_ttl: Duration::from_secs(300),
             min_lease_ttl_s: 2,
             temporary_dir: None,
+            memory_bytes_max: MEMORY_BYTES_MAX,
         }
     }
 }
@@ -101,7 +105,8 @@ impl Gateway {
     /// Creates a gateway, which serves while [`Gateway::run`] is polled.
     #[doc(hidden)]
     pub fn new(backend: Arc<dyn Backend>, options: GatewayOptions) -> Arc<Self> {
-        let memory = Budget::new(MEMORY_BYTES_MAX, SMALL_MESSAGE_BYTES);
+        let memory =
+            Budget::new(options.memory_bytes_max.min(MEMORY_BYTES_MAX), SMALL_MESSAGE_BYTES);
         let (auth, hub, counts, floor, is_leader_lost, candidacies) = Default::default();
         let snapshots = Budget::new(ETCD_SNAPSHOTS_MAX, 0);
         Arc::new(Self {

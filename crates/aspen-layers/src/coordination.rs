@@ -47,6 +47,8 @@ pub use fencing_token::FencingToken;
 pub use guard::Guard;
 pub use keyspace::COORDINATION_NAME_BYTES_MAX;
 pub use lock::{Lock, LockHolder};
+#[doc(hidden)]
+pub use queue::keys::is_queue_claim;
 pub use queue::{
     DeadLetter, Message, MessageId, QUEUE_IN_FLIGHT_MAX, Queue, QueueCounts, QueueOptions,
     QueueStatus, ReadyMessage, WaitingMessage,

@@ -42,6 +42,8 @@ pub use links::Links;
 pub use open_node::{Entry, OpenNode, Parts, Settings};
 pub use peer_sink::PeerSink;
 
+#[doc(hidden)]
+pub use crate::disk_guard::DiskSpace;
 pub use crate::disk_guard::{DiskLimits, DiskProbe, DiskUsage};
 pub use crate::integrity::rebuild_state;
 pub use crate::peers::join::{JoinFailure, ask_to_join};

@@ -80,7 +80,10 @@ impl Core {
     pub(crate) fn ailments(&self) -> Vec<Ailment> {
         let problem = self.gateway.certificate_problem.lock().clone();
         let certificate = problem.map(|detail| Ailment::new(Ailment::CERTIFICATE, false, detail));
-        self.host.ailments().into_iter().chain(certificate).collect()
+        let obstacle = self.integrity.migration_obstacle.lock().clone();
+        let migration = obstacle.map(|it| Ailment::new(Ailment::MIGRATION_BLOCKED, false, it));
+        let warnings = [certificate, migration, crate::counters::table_fill::ailment(self)];
+        self.host.ailments().into_iter().chain(warnings.into_iter().flatten()).collect()
     }
 
     /// Returns how much longer a leader on this node should wait for other groups. A slow node

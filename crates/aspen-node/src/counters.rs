@@ -3,6 +3,7 @@
 pub(crate) mod foreground;
 pub(crate) mod proposals;
 pub(crate) mod requests;
+pub(crate) mod table_fill;
 
 use std::sync::{Arc, Weak};
 

@@ -10,6 +10,7 @@ mod state_options;
 #[cfg(test)]
 mod tests;
 
+use std::fs::File;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
@@ -65,6 +66,13 @@ impl DataDir {
             Some(identity) => identity,
             None => Identity::create(path, node)?,
         };
+        // An earlier process may have failed to sync a name that this one is about to trust.
+        let sync = |dir: &Path| File::open(dir)?.sync_all();
+        sync(&resolved).map_err(|error| DataDirError::io(path, &error))?;
+        if identity.cluster.is_none() {
+            // The parents need not be readable.
+            resolved.ancestors().skip(1).take_while(|dir| sync(dir).is_ok()).for_each(drop);
+        }
         let upgraded_ms = last_run::record(path, &lock);
         Ok(Self { path: resolved, opened, identity, upgraded_ms, _lock: lock })
     }

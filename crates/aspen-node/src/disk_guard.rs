@@ -1,5 +1,8 @@
-//! Disk guard: refuses puts before the disk under the data directory is full.
+//! Disk guard: refuses puts while there is still room for deletes, and for all that the node owes.
 
+mod account;
+mod admission;
+mod cost;
 #[cfg(not(madsim))]
 mod file_system;
 mod recent_result;
@@ -10,19 +13,24 @@ use std::collections::BTreeMap;
 #[cfg(not(madsim))]
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
-use aspen_core::{Command, GroupId, Operation, WriteError, WriteFailure};
+use aspen_core::{GroupId, runtime};
+use aspen_raft::RaftHost;
 
+use self::account::Account;
+pub(crate) use self::admission::DiskAdmission;
+pub(crate) use self::cost::Cost;
 pub(crate) use self::recent_result::RecentResult;
 
 /// How long a report waits for sizes: half of the time that another node waits for the report.
 const SIZES_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How many bytes a transaction that deletes may store on a full disk. Layers mark what they remove
-/// first, and keep counts.
-const REMOVAL_MARK_BYTES_MAX: usize = 4 * 1024;
+/// With less room, the disk is checked at least this often. A follower admits no writes, so only
+/// its checks notice them.
+const SHORT_ROOM_BYTES: i64 = 2 << 30;
+const SHORT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Tells how full a disk is.
 pub trait DiskProbe: Send + Sync + 'static {
@@ -38,6 +46,12 @@ pub trait DiskProbe: Send + Sync + 'static {
     /// When they cannot be told; the metrics lack them then.
     fn usage(&self) -> std::io::Result<Option<DiskUsage>> {
         Ok(None)
+    }
+
+    /// Returns the sizes by which writes are admitted. Without them, only the percentage counts.
+    #[doc(hidden)]
+    fn space(&self) -> Option<DiskSpace> {
+        None
     }
 
     /// What the state of a group takes, in bytes; 0 when that is unknown.
@@ -67,6 +81,15 @@ pub struct DiskUsage {
     pub state_bytes: u64,
 }
 
+/// The size of a disk, and its free part, in bytes.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+#[allow(missing_docs, reason = "as in `DiskUsage`")]
+pub struct DiskSpace {
+    pub size_bytes: u64,
+    pub free_bytes: u64,
+}
+
 /// Asks the file system that holds a directory.
 #[cfg(not(madsim))]
 pub(crate) struct FileSystemProbe {
@@ -90,6 +113,10 @@ impl DiskProbe for FileSystemProbe {
 
     fn usage(&self) -> std::io::Result<Option<DiskUsage>> {
         file_system::usage(&self.path).map(Some)
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        file_system::space(&self.path).ok().filter(|space| space.size_bytes > 0)
     }
 
     fn state_bytes(&self, group: GroupId) -> u64 {
@@ -132,6 +159,15 @@ pub(crate) struct DiskGuard {
     probe: Arc<dyn DiskProbe>,
     limits: DiskLimits,
     used_percent: AtomicU8,
+    account: Account,
+    /// What was free, and what the states owed, at the last measurement.
+    measured_free: AtomicI64,
+    owed_bytes: AtomicU64,
+    /// Whether the free space was down to the reserve, even after settling.
+    is_at_reserve: AtomicBool,
+    logged_level: parking_lot::Mutex<DiskLevel>,
+    settling: tokio::sync::Mutex<()>,
+    settlements: AtomicU64,
     state_sizes: RecentResult<BTreeMap<GroupId, u64>>,
     usage: RecentResult<Option<DiskUsage>>,
 }
@@ -144,19 +180,66 @@ impl DiskGuard {
     pub(crate) fn new(probe: Arc<dyn DiskProbe>, limits: DiskLimits) -> Self {
         let state_sizes = RecentResult::new(Duration::ZERO, SIZES_TIMEOUT);
         let usage = RecentResult::new(Duration::ZERO, SIZES_TIMEOUT);
-        Self { probe, limits, used_percent: AtomicU8::new(UNMEASURED), state_sizes, usage }
+        Self {
+            probe,
+            limits,
+            used_percent: AtomicU8::new(UNMEASURED),
+            account: Account::new(),
+            measured_free: i64::MAX.into(),
+            owed_bytes: 0.into(),
+            is_at_reserve: false.into(),
+            logged_level: DiskLevel::Normal.into(),
+            settling: Default::default(),
+            settlements: 0.into(),
+            state_sizes,
+            usage,
+        }
     }
 
-    /// Checks the disk and logs a change of level. Blocks for as long as the file system does.
-    pub(crate) fn check(&self) {
-        let before = self.level();
-        match self.probe.used_percent() {
-            Ok(percent) => self.used_percent.store(percent, Ordering::Relaxed),
-            Err(error) => return tracing::warn!(%error, "failed to query free disk space"),
+    /// Checks the disk, and returns the time until the next check.
+    pub(crate) async fn check(&self, host: &RaftHost, interval: Duration) -> Duration {
+        self.measure(host).await;
+        let (room, owed) = (self.account.room(), self.owed_bytes.load(Ordering::Relaxed));
+        let depends_on_debts = |limit: i64| room < limit && owed >= limit.abs_diff(room);
+        if [self.account.full_below(), 2 * self.account.floor()].into_iter().any(depends_on_debts) {
+            self.settle(host).await;
         }
+        self.update_level(host);
+        if room < SHORT_ROOM_BYTES { interval.min(SHORT_CHECK_INTERVAL) } else { interval }
+    }
+
+    /// Asks on a blocking thread, since a file system may hang.
+    async fn measure(&self, host: &RaftHost) {
+        let (measurement, probe) = (self.account.begin(), self.probe());
+        let owed = host.groups().iter().map(|group| group.state().owed_bytes()).sum();
+        let asked = runtime::spawn_blocking(move || Ok((probe.used_percent()?, probe.space())));
+        match asked.await.flatten() {
+            Ok((percent, space)) => {
+                self.used_percent.store(percent, Ordering::Relaxed);
+                self.owed_bytes.store(owed, Ordering::Relaxed);
+                if let Some(space) = space.filter(|_| !runtime::planted("only-percentage-counts")) {
+                    self.account.update(measurement, owed, space);
+                    let free = i64::try_from(space.free_bytes).unwrap_or(i64::MAX);
+                    self.measured_free.store(free, Ordering::Relaxed);
+                }
+            }
+            Err(error) => tracing::warn!(%error, "failed to query free disk space"),
+        }
+    }
+
+    fn free_bytes(&self) -> i64 {
+        self.measured_free.load(Ordering::Relaxed)
+    }
+
+    fn update_level(&self, host: &RaftHost) {
+        // What is owed is an overestimate, so it holds up writes but makes no disk full.
+        let room = self.free_bytes();
+        self.is_at_reserve.store(room < self.account.full_below(), Ordering::Relaxed);
         let (level, percent) = (self.level(), self.used_percent());
+        host.set_disk_full(level == DiskLevel::Full);
+        host.set_disk_room(room.max(0).cast_unsigned());
         match level {
-            _ if level == before => {}
+            _ if std::mem::replace(&mut *self.logged_level.lock(), level) == level => {}
             DiskLevel::Normal => tracing::info!(percent, "disk has room again"),
             DiskLevel::Warning => tracing::warn!(percent, "disk is filling up; free some space"),
             DiskLevel::Full => tracing::error!(percent, "disk is nearly full; puts are refused"),
@@ -185,7 +268,8 @@ impl DiskGuard {
     /// Returns how much more can be stored before puts are refused.
     pub(crate) fn room_bytes(&self, usage: &DiskUsage) -> u64 {
         let reserve_percent = u64::from(100_u8.saturating_sub(self.limits.refuse_percent));
-        usage.free_bytes.saturating_sub(usage.size_bytes / 100 * reserve_percent)
+        let reserve = usage.size_bytes / 100 * reserve_percent;
+        usage.free_bytes.saturating_sub(reserve.max(self.account.reserve().cast_unsigned()))
     }
 
     /// How full the disk was, in percent; 0 before the first check.
@@ -200,55 +284,12 @@ impl DiskGuard {
     /// The same compared with the limits.
     pub(crate) fn level(&self) -> DiskLevel {
         match self.used_percent() {
+            _ if self.is_at_reserve.load(Ordering::Relaxed) => DiskLevel::Full,
             percent if percent >= self.limits.refuse_percent => DiskLevel::Full,
             percent if percent >= self.limits.warn_percent => DiskLevel::Warning,
+            // A small disk reaches its reserve before the percentage.
+            _ if self.free_bytes() < self.account.reserve() * 3 / 2 => DiskLevel::Warning,
             _ => DiskLevel::Normal,
         }
     }
-
-    /// Refuses a command that could store more while the disk is nearly full. Deletes, compaction
-    /// and sessions go on: they are what frees space, and cost little.
-    pub(crate) fn admit(&self, command: &Command) -> Result<(), WriteError> {
-        if stores(command) { self.require_room() } else { Ok(()) }
-    }
-
-    /// Fails while the disk is nearly full.
-    pub(crate) fn require_room(&self) -> Result<(), WriteError> {
-        if self.level() < DiskLevel::Full {
-            return Ok(());
-        }
-        let percent = self.used_percent();
-        Err(WriteError::not_applied(WriteFailure::DiskFull(format!(
-            "the disk of this node is {percent} % full, {} % is the limit for puts \
-             (disk_refuse_percent); deletes and reads go on",
-            self.limits.refuse_percent
-        ))))
-    }
-}
-
-fn stores(command: &Command) -> bool {
-    match command {
-        Command::Transaction(transaction) => {
-            grows(&transaction.success) || grows(&transaction.failure)
-        }
-        Command::Commit(step) => step.transaction().is_some_and(|part| grows(&part.success)),
-        Command::Load(step) => !step.is_empty(),
-        // A pin keeps revisions from being removed.
-        Command::GrantLease { .. } | Command::PinRevision { .. } => true,
-        Command::OpenSession { .. }
-        | Command::Compact { .. }
-        | Command::RevokeLease { .. }
-        | Command::ExpireLeases { .. } => false,
-    }
-}
-
-/// Whether operations store more than the marks and counts of a removal.
-fn grows(operations: &[Operation]) -> bool {
-    let stored = operations.iter().filter(|operation| operation.stores());
-    let stored_bytes: usize = stored.map(Operation::len_bytes).sum();
-    stored_bytes > 0 && (stored_bytes > REMOVAL_MARK_BYTES_MAX || !operations.iter().any(deletes))
-}
-
-fn deletes(operation: &Operation) -> bool {
-    matches!(operation, Operation::Delete { .. } | Operation::DeleteRange { .. })
 }

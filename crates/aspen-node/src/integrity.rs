@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use aspen_core::request::RequestError;
 use aspen_core::request::integrity::{GetIntegrity, NodeIntegrity, Verdict};
-use aspen_core::{Caller, NodeId};
+use aspen_core::runtime::Instant;
+use aspen_core::{Caller, GroupId, NodeId};
 use aspen_raft::Group;
 use aspen_storage::state::StateFormat;
 use parking_lot::Mutex;
@@ -19,9 +20,9 @@ use parking_lot::Mutex;
 pub(crate) use self::migration::{
     enable_for_new_states, format_for, migrate, outdated, replicas_without_runs,
 };
-#[cfg(not(madsim))]
-pub(crate) use self::repair::NO_OTHER_REPLICA;
 pub use self::repair::rebuild_state;
+#[cfg(not(madsim))]
+pub(crate) use self::repair::{NO_OTHER_REPLICA, clear_passed_damage};
 pub(crate) use self::repair::{quarantine_damaged, repair_quarantined};
 pub(crate) use self::verification::{
     request_comparison, verify_doubtful, verify_group, verify_on_schedule,
@@ -40,6 +41,10 @@ pub(crate) struct IntegrityState {
     runs: verification::Runs,
     /// Held while a quarantined replica closes, so that its rebuild starts afterwards.
     closing: tokio::sync::Mutex<()>,
+    /// When the files of each quarantined replica were last read, and how long that took.
+    rechecks: Mutex<BTreeMap<GroupId, (Instant, Duration)>>,
+    /// Why this node's next migration cannot start.
+    pub(crate) migration_obstacle: Mutex<Option<String>>,
     /// Comparisons that this node has run, by their most serious verdict.
     pub(crate) verifications: Arc<Mutex<BTreeMap<Verdict, u64>>>,
     pub(crate) repairs: AtomicU64,
@@ -50,7 +55,18 @@ pub(crate) struct IntegrityState {
 impl IntegrityState {
     pub(crate) fn new(verify_every: Option<Duration>, is_new_node: bool) -> Self {
         let (runs, closing, verifications, repairs, fetch) = Default::default();
-        Self { verify_every, is_new_node, runs, closing, verifications, repairs, fetch }
+        let (rechecks, migration_obstacle) = Default::default();
+        Self {
+            verify_every,
+            is_new_node,
+            runs,
+            closing,
+            rechecks,
+            migration_obstacle,
+            verifications,
+            repairs,
+            fetch,
+        }
     }
 }
 

@@ -1,7 +1,6 @@
 //! Background tasks of a running node.
 
 mod announce;
-mod disk;
 mod hosting;
 mod idle_period;
 mod leadership;
@@ -85,7 +84,12 @@ impl Tasks {
 
     /// Starts the periodic check of the disk.
     pub(crate) fn start_disk_guard(&self, core: &Arc<Core>, every: Duration) {
-        self.start(disk::watch_disk(core.clone(), every));
+        let core = core.clone();
+        self.start(async move {
+            loop {
+                runtime::sleep(core.guard.check(&core.host, every).await).await;
+            }
+        });
     }
 
     /// Stops every task and waits until they are gone.

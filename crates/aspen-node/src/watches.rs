@@ -27,6 +27,7 @@ use aspen_core::{
 use aspen_raft::Group;
 use parking_lot::Mutex;
 
+pub(crate) use self::counts::WATCHES_MAX;
 use self::counts::WatchCounts;
 use self::session::Session;
 use crate::core::Core;
@@ -69,6 +70,12 @@ impl Watches {
         };
         self.make_room_for_watches(&session.counts, poll.add.len());
         session.poll(group, poll).await
+    }
+
+    /// Counts the sessions that could not be evicted.
+    pub(crate) fn sessions_in_use(&self) -> usize {
+        let now = runtime::now();
+        self.sessions.lock().values().filter(|session| !is_unused(session, now)).count()
     }
 
     /// Evicts the unused sessions that count towards a limit which `watches` more would exceed.
@@ -136,7 +143,6 @@ impl Watches {
     }
 
     /// How many watches are open, over all sessions.
-    #[cfg(not(madsim))]
     pub(crate) fn count(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }

@@ -46,6 +46,18 @@ pub struct Group {
 }
 
 impl Group {
+    /// Returns the record of this replica's periodic jobs.
+    #[doc(hidden)]
+    pub fn upkeep(&self) -> &aspen_core::upkeep::UpkeepRecord {
+        self.replica.upkeep()
+    }
+
+    /// Returns a follower whose disk is full, if this leader has no quorum without such followers.
+    #[doc(hidden)]
+    pub fn needed_full_follower(&self) -> Option<NodeId> {
+        crate::health::disk_space::needed_full_follower(&self.replica)
+    }
+
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
         let leases = Arc::new(LeaseKeeper::new(replica.clone()));
         let (alive, while_alive) = mpsc::channel(1);
@@ -411,7 +423,7 @@ impl Group {
     /// Returns when this replica was opened or last computed a digest, in Unix milliseconds.
     #[doc(hidden)]
     pub fn verified_ms(&self) -> u64 {
-        self.replica.digests.digested_ms()
+        self.replica.digests.digested_ms().unwrap_or(self.replica.upkeep().verified_ms())
     }
 
     /// Returns whether a comparison found that the replicas differ and none can be overruled.

@@ -226,6 +226,12 @@ impl RaftHost {
         self.vitals.is_disk_full.store(is_full, Ordering::Relaxed);
     }
 
+    /// Says how much disk space is free. Logs are kept shorter as it runs out.
+    #[doc(hidden)]
+    pub fn set_disk_room(&self, bytes: u64) {
+        self.vitals.space.room_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// What its replicas have done, those of all groups together.
     pub fn host_metrics(&self) -> HostMetrics {
         self.counters.snapshot()

@@ -81,6 +81,7 @@ impl ReplicaBuilder {
         let shared_index = Arc::<SharedIndex>::default();
         let state = StateAdapter::new(self.state.clone(), applied.clone(), self.log.clone())
             .with_counters(self.counters.clone())
+            .with_durability(durability.clone())
             .with_vitals(self.vitals.clone(), self.group);
         let (digests, meter, backlog) = (state.digests(), state.meter(), state.backlog());
         let raft = self.build(state, shared_index.clone(), durability.clone(), peers).await?;
@@ -88,6 +89,7 @@ impl ReplicaBuilder {
             group: self.group,
             node: self.node,
             raft,
+            unsaved_upkeep: Default::default(),
             log: self.log,
             state: self.state,
             applied,

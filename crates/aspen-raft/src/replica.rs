@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_core::request::health::Ailment;
+use aspen_core::upkeep::UpkeepRecord;
 use aspen_core::{
     GroupId, GroupMetrics, GroupRole, NodeId, NodeRecord, NotLeader, ReadError, Transport, runtime,
 };
@@ -75,6 +76,8 @@ pub(crate) struct Replica {
     pub(crate) retained_log: Arc<RetainedLog>,
     pub(crate) log_conflicts: Arc<LogConflicts>,
     pub(crate) digests: Arc<DigestRounds>,
+    /// For a state machine that stores none.
+    pub(crate) unsaved_upkeep: UpkeepRecord,
     pub(crate) snapshot_files: SnapshotFiles,
     /// The index after the last committed entry that the leader has reported; this replica may lack
     /// some of them.
@@ -89,6 +92,10 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
+    pub(crate) fn upkeep(&self) -> &UpkeepRecord {
+        self.state.upkeep().unwrap_or(&self.unsaved_upkeep)
+    }
+
     pub(crate) fn is_leader(&self) -> bool {
         self.raft.is_leader() && self.successor().is_none()
     }

@@ -1,10 +1,14 @@
 //! Conversion of SQLite's errors to those of a query.
 
-use aspen_core::{ReadError, SQL_COLUMNS_MAX, SqlError, runtime};
+use aspen_core::{InvalidRequest, ReadError, SQL_COLUMNS_MAX, SqlError, runtime};
 use rusqlite::{Error, ErrorCode, ffi};
 
 use super::allowed::Refused;
 use super::stop::StopSignal;
+
+const NO_TEMPORARY_SPACE: &str = "the temporary files of queries exceed eight times the node's \
+    memory_bytes_max, or its temporary directory is full; sort or group fewer rows";
+const NO_SQL_MEMORY: &str = "the query does not fit into the node's memory; process fewer rows";
 
 /// The kind of a failure that a query has not caused, and its description.
 pub enum SqliteFailure {
@@ -55,6 +59,9 @@ pub(super) fn query_error(error: Error, refused: &Refused, stop: &StopSignal) ->
     match code(&error) {
         Some(ErrorCode::OperationInterrupted) => stop.error(),
         Some(ErrorCode::ReadOnly) => SqlError::NotAllowed("writing; SQL is read-only".to_owned()),
+        // A retry would only take the resource from others again.
+        Some(ErrorCode::DiskFull) => InvalidRequest::new(NO_TEMPORARY_SPACE).into(),
+        Some(ErrorCode::OutOfMemory) => InvalidRequest::new(NO_SQL_MEMORY).into(),
         Some(code) if !is_of_the_store(code) => SqlError::InvalidSql(words(&error)),
         None => match error {
             // Older versions of rusqlite lack this variant, and return a statement without columns.
@@ -93,10 +100,8 @@ fn is_of_the_store(code: ErrorCode) -> bool {
             | ErrorCode::PermissionDenied
             | ErrorCode::DatabaseBusy
             | ErrorCode::DatabaseLocked
-            | ErrorCode::OutOfMemory
             | ErrorCode::SystemIoFailure
             | ErrorCode::DatabaseCorrupt
-            | ErrorCode::DiskFull
             | ErrorCode::CannotOpen
             | ErrorCode::FileLockingProtocolFailed
             | ErrorCode::SchemaChanged

@@ -11,6 +11,7 @@ mod permits;
 mod run;
 mod sharded;
 mod stop;
+mod temporary_files;
 mod views;
 #[doc(hidden)]
 mod vtab;
@@ -21,10 +22,11 @@ pub use sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 #[doc(hidden)]
 pub mod local {
     pub use crate::errors::{SqliteFailure, store_error};
-    pub use crate::permits::{QueryPermits, closed};
+    pub use crate::permits::{QueryPermit, QueryPermits, closed};
     pub use crate::run::{answer, configure};
     pub use crate::sharded::ShardState;
     pub use crate::stop::StopSignal;
+    pub use crate::temporary_files::count_if_temporary;
     pub use crate::views::Views;
 
     /// Virtual tables.

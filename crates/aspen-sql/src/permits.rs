@@ -4,8 +4,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::memory::{MemoryAccount, RequestMemory, ReservedMemory};
 use aspen_core::{ReadError, SqlError, runtime};
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, OptionFuture, select};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::stop::StopSignal;
@@ -21,27 +22,54 @@ const SQL_WAITING_MAX: usize = 32;
 /// caller gets a timeout; the thread stays occupied until the function returns.
 const SQL_GRACE: Duration = Duration::from_millis(500);
 
+/// The memory of a query on one state: its page cache and a sorter. An outer one also reads ahead.
+const INNER_QUERY_BYTES: usize = 16 << 20;
+const OUTER_QUERY_BYTES: usize = 40 << 20;
+
 /// The limits on running and waiting queries.
 #[derive(Debug)]
 pub struct QueryPermits {
     running: Arc<Semaphore>,
     waiting: Semaphore,
+    is_outer: bool,
+}
+
+/// The turn and the memory of a running query.
+pub struct QueryPermit {
+    _turn: OwnedSemaphorePermit,
+    _memory: Option<ReservedMemory>,
 }
 
 impl Default for QueryPermits {
     fn default() -> Self {
         let running = Arc::new(Semaphore::new(SQL_RUNNING_MAX));
-        Self { running, waiting: Semaphore::new(SQL_RUNNING_MAX + SQL_WAITING_MAX) }
+        Self {
+            running,
+            waiting: Semaphore::new(SQL_RUNNING_MAX + SQL_WAITING_MAX),
+            is_outer: false,
+        }
     }
 }
 
 impl QueryPermits {
+    /// Returns the permits of queries that read shards through other queries.
+    pub(crate) fn outer() -> Self {
+        Self { is_outer: true, ..Self::default() }
+    }
+
+    async fn reserve(&self, account: &MemoryAccount) -> ReservedMemory {
+        match self.is_outer {
+            true => account.outer_queries.reserve(OUTER_QUERY_BYTES).await,
+            false => account.inner_queries.reserve(INNER_QUERY_BYTES).await,
+        }
+    }
+
     /// Runs a query in its turn and within its time limit. Its thread keeps the permit for as long
     /// as it is busy.
     pub async fn run<T, F: Future<Output = Result<T, SqlError>>>(
         &self,
         limit_ms: u64,
-        query: impl FnOnce(OwnedSemaphorePermit, StopSignal) -> F,
+        query: impl FnOnce(QueryPermit, StopSignal) -> F,
     ) -> Result<T, SqlError> {
         // However this future ends, the query does not outlive it for long.
         let (stop, _caller) = StopSignal::after(Duration::from_millis(limit_ms));
@@ -52,7 +80,7 @@ impl QueryPermits {
     pub(crate) async fn run_until<T, F: Future<Output = Result<T, SqlError>>>(
         &self,
         stop: StopSignal,
-        query: impl FnOnce(OwnedSemaphorePermit, StopSignal) -> F,
+        query: impl FnOnce(QueryPermit, StopSignal) -> F,
     ) -> Result<T, SqlError> {
         let _waiting = self.waiting.try_acquire().map_err(|_| {
             let limit = SQL_RUNNING_MAX + SQL_WAITING_MAX;
@@ -60,8 +88,10 @@ impl QueryPermits {
         })?;
         let late = stop.clone();
         let answer = async {
-            let permit = self.running.clone().acquire_owned().await.map_err(|_| closed())?;
-            query(permit, stop).await
+            let _turn = self.running.clone().acquire_owned().await.map_err(|_| closed())?;
+            let _memory = OptionFuture::from(stop.account().map(|it| self.reserve(it))).await;
+            // Its subqueries and reads are part of this reservation.
+            RequestMemory::scope(None, query(QueryPermit { _turn, _memory }, stop)).await
         };
         match select(pin!(answer), pin!(late.passed_for(SQL_GRACE))).await {
             Either::Left((answer, _)) => answer,
@@ -75,7 +105,7 @@ impl QueryPermits {
         limit_ms: u64,
         query: impl FnOnce(&StopSignal) -> Result<T, SqlError> + Send + 'static,
     ) -> Result<T, SqlError> {
-        let run = |permit: OwnedSemaphorePermit, stop: StopSignal| async move {
+        let run = |permit: QueryPermit, stop: StopSignal| async move {
             let work = move || {
                 let _permit = permit;
                 query(&stop)

@@ -33,7 +33,7 @@ use aspen_core::{
     SqlReply, SqlRequest,
 };
 use async_trait::async_trait;
-use rusqlite::{Connection, OpenFlags};
+use rusqlite::Connection;
 
 pub use self::named::{NamedTable, ReadSnapshot};
 pub use self::one_shard::ShardState;
@@ -99,12 +99,19 @@ pub trait QueriedShards: Send + Sync + 'static {
 }
 
 /// Answers SQL over several shards, with the limits that a query of one shard has.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ShardedSql {
     permits: QueryPermits,
     /// For queries that are only compiled, which must not wait for those that run.
     compiling: QueryPermits,
     paused: AssertUnwindSafe<PausedQueries>,
+}
+
+impl Default for ShardedSql {
+    fn default() -> Self {
+        let (compiling, paused) = Default::default();
+        Self { permits: QueryPermits::outer(), compiling, paused }
+    }
 }
 
 impl ShardedSql {
@@ -215,8 +222,7 @@ fn open(
     session: &Arc<QuerySession>,
     has_shard_column: bool,
 ) -> rusqlite::Result<(Connection, Views)> {
-    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let connection = Connection::open_in_memory_with_flags(flags)?;
+    let connection = crate::temporary_files::connect(":memory:")?;
     configure(&connection)?;
     let views = views::none(&connection)?;
     table::register(&connection, session, &views.column_use(), has_shard_column)?;

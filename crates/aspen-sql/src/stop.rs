@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::memory::{MemoryAccount, RequestMemory};
 use aspen_core::runtime::{self, Instant, watch};
 use aspen_core::{ReadError, SqlError};
 use futures_util::future::{Either, select};
@@ -18,6 +19,8 @@ pub struct StopSignal {
     limit: Duration,
     /// Closed once the caller is gone.
     caller: watch::Receiver<()>,
+    /// The account of the node, if a remote client has sent the query.
+    account: Option<Arc<MemoryAccount>>,
 }
 
 impl StopSignal {
@@ -25,7 +28,12 @@ impl StopSignal {
     pub(super) fn after(limit: Duration) -> (Self, watch::Sender<()>) {
         let (waiting, caller) = watch::channel(());
         let deadline = Arc::new(Mutex::new(runtime::now() + limit));
-        (Self { deadline, limit, caller }, waiting)
+        let account = RequestMemory::current().map(|memory| memory.account().clone());
+        (Self { deadline, limit, caller, account }, waiting)
+    }
+
+    pub(super) fn account(&self) -> Option<&Arc<MemoryAccount>> {
+        self.account.as_ref()
     }
 
     /// Whether the query must end now.

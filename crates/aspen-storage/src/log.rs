@@ -18,6 +18,7 @@ mod plan;
 mod purged_rows;
 mod recovery;
 mod request;
+mod reserve;
 mod row;
 mod slots;
 mod store;

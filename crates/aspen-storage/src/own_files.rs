@@ -67,6 +67,59 @@ pub fn create_file(path: &Path) -> io::Result<File> {
     File::create(path)
 }
 
+/// Replaces [`free_bytes`] for the directories that have a simulated disk.
+#[cfg(madsim)]
+#[doc(hidden)]
+pub static SIMULATED_FREE_BYTES: std::sync::OnceLock<fn(&Path) -> Option<u64>> =
+    std::sync::OnceLock::new();
+
+/// Returns the free space of the disk that holds a path, if that is known. Blocks.
+#[doc(hidden)]
+pub fn free_bytes(path: &Path) -> Option<u64> {
+    #[cfg(madsim)]
+    if let Some(simulated) = SIMULATED_FREE_BYTES.get() {
+        return simulated(path);
+    }
+    let disk = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
+    Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+/// What a snapshot or a copy of a state must leave free, for the log and for flushes.
+const COPY_MARGIN_BYTES: u64 = if cfg!(madsim) { 256 << 10 } else { 24 << 20 };
+
+/// Fails unless a copy of a state can grow by `bytes` beside an existing file. Blocks.
+///
+/// # Errors
+/// [`ErrorKind::StorageFull`], with the sizes.
+#[doc(hidden)]
+pub fn require_room_for_copy(file: &Path, bytes: u64) -> io::Result<()> {
+    require_room(file, bytes.saturating_add(COPY_MARGIN_BYTES))
+}
+
+/// Returns what a node keeps free on a disk of some size: enough for a round of deletes, and for
+/// the merges that then free their space.
+#[doc(hidden)]
+pub fn reserve_bytes(disk_bytes: u64) -> u64 {
+    (disk_bytes / 4).min(128 << 20)
+}
+
+/// Fails if a snapshot for another node is about to make this one refuse puts. Blocks.
+pub(crate) fn require_room_above_reserve(file: &Path) -> io::Result<()> {
+    let disk = rustix::fs::statvfs(file).ok().filter(|_| !cfg!(madsim));
+    let reserve = disk.map_or(0, |disk| reserve_bytes(disk.f_blocks.saturating_mul(disk.f_frsize)));
+    require_room(file, COPY_MARGIN_BYTES.max(reserve + reserve / 16))
+}
+
+fn require_room(file: &Path, needed: u64) -> io::Result<()> {
+    match free_bytes(file).filter(|free| *free < needed) {
+        None => Ok(()),
+        Some(free) => Err(io::Error::new(
+            ErrorKind::StorageFull,
+            format!("a copy of the state needs {needed} bytes of disk space, but {free} are free"),
+        )),
+    }
+}
+
 /// Returns a path that does not depend on the working directory, unless that no longer exists.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())

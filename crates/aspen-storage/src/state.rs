@@ -2,7 +2,7 @@
 
 pub mod apply;
 mod changes;
-mod error;
+pub(crate) mod error;
 mod fault_point;
 mod group_state;
 mod lease_feed;
@@ -56,6 +56,8 @@ pub use sqlite::{
     StateRebuild, StoredPosition, check_dir, check_state, is_disputed, stored_position,
     stored_revision,
 };
+#[doc(hidden)]
+pub use sqlite::{clear_passed_damage, index_in_files};
 pub use tables::{Live, Summary, Tables, Version};
 #[doc(hidden)]
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};

@@ -31,7 +31,7 @@ impl SyncMark {
 
     /// Whether a sync has failed since everything was last written.
     pub(crate) fn is_bad(&self) -> bool {
-        self.bad.exists()
+        self.bad.try_exists().unwrap_or(true)
     }
 
     /// Everything was written and synced, or nothing is known to have failed.

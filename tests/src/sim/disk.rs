@@ -11,16 +11,23 @@
 //!   reads them as they were written, until the power goes.
 
 mod medium;
+mod volume;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use aspen_storage::LogDisk;
 use madsim::rand::Rng;
 use parking_lot::Mutex;
 
 use self::medium::Medium;
+pub use self::volume::Volume;
 use crate::sim::trace;
+
+/// The unit in which the log's file, which is sparse, takes space.
+const BLOCK_BYTES: u64 = 4_096;
 
 /// What is wrong with a disk.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,6 +50,8 @@ struct Device {
     fired: bool,
     /// Whether a sync has failed since all was written again.
     doubtful: bool,
+    written_blocks: BTreeSet<u64>,
+    volume: Option<Arc<Volume>>,
 }
 
 /// A device. Clones are the same one.
@@ -63,6 +72,8 @@ impl Platter {
             powered: true,
             fired: false,
             doubtful: false,
+            written_blocks: BTreeSet::new(),
+            volume: None,
         };
         Self { node, device: Arc::new(Mutex::new(device)) }
     }
@@ -96,6 +107,18 @@ impl Platter {
     /// Changes what is wrong with the device.
     pub fn set_faults(&self, change: impl FnOnce(&mut DiskFaults)) {
         change(&mut self.device.lock().faults);
+    }
+
+    /// Puts the device on a disk of a fixed size, or with `None` on one without a limit.
+    pub fn set_volume(&self, volume: Option<Arc<Volume>>) {
+        let mut device = self.device.lock();
+        device.volume = volume;
+        device.count_blocks();
+    }
+
+    /// Returns its disk, if that has a fixed size.
+    pub fn volume(&self) -> Option<Arc<Volume>> {
+        self.device.lock().volume.clone()
     }
 
     /// Whether a fault has fired since the last opening that the process cannot outlive.
@@ -166,6 +189,22 @@ impl Device {
         self.faults.free_bytes.is_none_or(|free| more <= free)
     }
 
+    fn allocate(&mut self, offset: u64, len: u64) -> io::Result<()> {
+        let blocks = offset / BLOCK_BYTES..(offset + len).div_ceil(BLOCK_BYTES);
+        let new = blocks.clone().filter(|block| !self.written_blocks.contains(block)).count();
+        if self.volume.as_ref().is_some_and(|volume| !volume.admits(new as u64 * BLOCK_BYTES)) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.written_blocks.extend(blocks);
+        self.count_blocks();
+        Ok(())
+    }
+
+    fn count_blocks(&self) {
+        let bytes = self.written_blocks.len() as u64 * BLOCK_BYTES;
+        self.volume.iter().for_each(|volume| volume.log_bytes.store(bytes, Relaxed));
+    }
+
     fn sync_works(&mut self) -> bool {
         let Some(left) = &mut self.faults.sync_fails_after else { return true };
         if *left > 0 {
@@ -218,6 +257,8 @@ impl LogDisk for SimDisk {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             device.medium.set_len(len_bytes);
+            device.written_blocks.split_off(&len_bytes.div_ceil(BLOCK_BYTES));
+            device.count_blocks();
             Ok(())
         })
     }
@@ -230,6 +271,7 @@ impl LogDisk for SimDisk {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.change("disk write", [offset, data.len() as u64], |device| {
+            device.allocate(offset, data.len() as u64)?;
             device.medium.write(offset, data)
         })
     }
@@ -255,6 +297,7 @@ impl LogDisk for SimDisk {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        self.platter.device.lock().faults.free_bytes
+        let device = self.platter.device.lock();
+        device.faults.free_bytes.or_else(|| Some(device.volume.as_ref()?.free_bytes()))
     }
 }

@@ -15,9 +15,11 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use self::file::{FileKey, TrackedFile};
 use self::system_calls::key_at;
+use super::disk::Volume;
 use super::trace;
 
 thread_local! {
@@ -42,10 +44,14 @@ struct Directory {
     sync_has_failed: bool,
     /// Where what the power failure left was put; nothing changes here any more.
     left_in: Option<PathBuf>,
+    /// Whether every read fails, as while a network volume fails over.
+    is_unreadable: bool,
+    volume: Option<Arc<Volume>>,
 }
 
 /// Watches what happens below a directory from now on.
 pub fn watch(directory: &Path) {
+    aspen_storage::own_files::SIMULATED_FREE_BYTES.get_or_init(|| free_bytes);
     FILES.with_borrow_mut(|files| {
         let files = files.get_or_insert_default();
         files.directories.insert(directory.to_owned(), Directory::default());
@@ -60,6 +66,25 @@ pub fn set_power_failure(directory: &Path, after: Option<u64>) {
 /// Lets a sync below a directory fail after so many more; `None` calls it off.
 pub fn set_sync_failure(directory: &Path, after: Option<u64>) {
     with_directory(directory, |directory| directory.sync_fails_after = after);
+}
+
+/// Makes every read below a directory fail, or work again.
+pub fn set_unreadable(directory: &Path, is_unreadable: bool) {
+    with_directory(directory, |directory| directory.is_unreadable = is_unreadable);
+}
+
+/// Puts a directory on a disk of a fixed size, or with `None` on one without a limit.
+pub fn set_volume(directory: &Path, volume: Option<Arc<Volume>>) {
+    volume.iter().for_each(|volume| directory.clone_into(&mut volume.directory.lock()));
+    with_directory(directory, |directory| directory.volume = volume);
+}
+
+fn free_bytes(path: &Path) -> Option<u64> {
+    let volume = FILES.with_borrow(|files| {
+        let files = files.as_ref()?;
+        files.directories.get(files.directory_of(path)?)?.volume.clone()
+    });
+    Some(volume?.free_bytes())
 }
 
 /// Whether one has failed.

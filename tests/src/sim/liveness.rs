@@ -4,6 +4,7 @@
 //! group is healed. A check after the repair of all nodes would miss a sick node that blocks them.
 
 mod overload;
+mod own_disks;
 mod probe;
 mod shard_down;
 mod sickness;
@@ -82,6 +83,8 @@ impl Trial {
             Self::SlowLinks { rate, has_outage } => {
                 return slow_links::play(world, *rate, *has_outage).await;
             }
+            Self::DisksFill => return own_disks::fill(cluster).await,
+            Self::ReadsFail => return own_disks::fail_reads(cluster).await,
             Self::Overload => return keeps_leaders(cluster, overload::play(cluster)).await,
         };
         let observing = self.observe(world, &sick, WARM_UP, Duration::ZERO);

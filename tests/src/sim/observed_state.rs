@@ -319,6 +319,22 @@ impl StateMachine for ObservedState {
         self.inner.write_delays()
     }
 
+    fn owed_bytes(&self) -> u64 {
+        self.inner.owed_bytes()
+    }
+
+    async fn settle(&self) {
+        self.inner.settle().await;
+    }
+
+    fn upkeep(&self) -> Option<&aspen_core::upkeep::UpkeepRecord> {
+        self.inner.upkeep()
+    }
+
+    fn save_upkeep(&self) {
+        self.inner.save_upkeep();
+    }
+
     fn head_bytes(&self) -> usize {
         self.inner.head_bytes()
     }

@@ -9,8 +9,8 @@ use aspen_core::{GroupId, NodeId, NodeRecord, Transport, runtime};
 use aspen_etcd::{AutoCompaction, GatewayOptions};
 use aspen_net::PeerAddress;
 use aspen_node::compose::{
-    ComposedNode, DiskLimits, DiskProbe, Entry, Founding, GroupParts, GroupSource, Links, OpenNode,
-    Parts, PlacementSettings, Settings, ask_to_join, rebuild_state,
+    ComposedNode, DiskLimits, DiskProbe, DiskSpace, Entry, Founding, GroupParts, GroupSource,
+    Links, OpenNode, Parts, PlacementSettings, Settings, ask_to_join, rebuild_state,
 };
 use aspen_raft::OpenError;
 use aspen_sharding::ShardCount;
@@ -252,7 +252,16 @@ struct Probe(Arc<Machine>);
 
 impl DiskProbe for Probe {
     fn used_percent(&self) -> std::io::Result<u8> {
-        Ok(if self.0.platter.is_nearly_full() { 99 } else { 10 })
+        Ok(match self.space() {
+            Some(space) => (100 - 100 * space.free_bytes / space.size_bytes) as u8,
+            None if self.0.platter.is_nearly_full() => 99,
+            None => 10,
+        })
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        let volume = self.0.platter.volume()?;
+        Some(DiskSpace { size_bytes: volume.size_bytes(), free_bytes: volume.free_bytes() })
     }
 }
 

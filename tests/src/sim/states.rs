@@ -9,6 +9,7 @@ use aspen_storage::state::StateFormat;
 use aspen_storage::{MemoryDisk, MemoryStateMachine, SqliteStateMachine, StateError, StateMachine};
 
 use super::cluster::Crash;
+use super::disk::Volume;
 use super::files;
 use super::setup::StateKind;
 
@@ -21,14 +22,21 @@ pub(crate) struct States {
     copy: u64,
     /// The format of new states.
     pub(crate) format: StateFormat,
+    volume: Option<Arc<Volume>>,
 }
 
 impl States {
     /// Empty disks below `root`.
     pub(crate) fn new(kind: StateKind, node: NodeId, root: &Path) -> Self {
         let root = root.join(format!("node-{node}"));
-        let states =
-            Self { kind, root, memory: BTreeMap::new(), copy: 0, format: StateFormat::Plain };
+        let states = Self {
+            kind,
+            root,
+            memory: BTreeMap::new(),
+            copy: 0,
+            format: StateFormat::Plain,
+            volume: None,
+        };
         files::watch(&states.directory());
         states
     }
@@ -72,6 +80,7 @@ impl States {
             Crash::PowerFailed => files::copy_after_power_failure(&from, &to),
         }
         files::watch(&to);
+        files::set_volume(&to, self.volume.clone());
     }
 
     /// Copies the files of states beside them; answers where to. The process must have ended.
@@ -96,6 +105,16 @@ impl States {
     /// Lets a sync of files fail after so many more; `None` calls it off.
     pub(crate) fn set_sync_failure(&self, after: Option<u64>) {
         files::set_sync_failure(&self.directory(), after);
+    }
+
+    /// Makes every read of the running process fail, or work again.
+    pub(crate) fn set_unreadable(&self, is_unreadable: bool) {
+        files::set_unreadable(&self.directory(), is_unreadable);
+    }
+
+    pub(crate) fn set_volume(&mut self, volume: Option<Arc<Volume>>) {
+        files::set_volume(&self.directory(), volume.clone());
+        self.volume = volume;
     }
 
     /// Whether one has failed under the running process.

@@ -7,7 +7,9 @@
 use std::time::Duration;
 
 use aspen_client::Client;
-use aspen_core::{Applied, Key, KeyValueStore, Value, WriteError, WriteFailure};
+use aspen_core::{
+    Applied, Key, KeyRange, KeyValueStore, Operation, Value, WriteCommand, WriteError, WriteFailure,
+};
 use aspen_tests::ProcessCluster;
 
 use crate::isolation::{SmallDisk, isolated};
@@ -89,12 +91,12 @@ fn process_a_follower_whose_disk_was_full_returns() {
         let load = Load::start(&cluster, &["append_once", "counter"], 9).await;
         load.more_writes(100, &cluster).await;
 
-        disk.fill(8);
+        disk.fill(0);
         load.more_writes(300, &cluster).await;
         disk.empty();
         cluster.wait_converged().await;
 
-        disk.fill(8);
+        disk.fill(0);
         load.more_writes(300, &cluster).await;
         cluster.terminate(3).await;
         disk.empty();
@@ -104,8 +106,7 @@ fn process_a_follower_whose_disk_was_full_returns() {
     });
 }
 
-/// A leader that looks at its disk too late has entries that it cannot keep, and its replica stops.
-/// The node restarts itself repeatedly until there is room.
+/// Another program fills a leader's disk between two checks.
 #[test]
 fn process_a_leader_whose_disk_was_full_returns() {
     isolated("disk_full::process_a_leader_whose_disk_was_full_returns", async {
@@ -119,11 +120,105 @@ fn process_a_leader_whose_disk_was_full_returns() {
         let load = Load::start(&cluster, &["append_once", "counter"], 11).await;
         load.more_writes(100, &cluster).await;
 
-        disk.fill(4);
+        disk.fill(0);
         cluster.wait_leader(|id| id != 3).await;
         load.more_writes(300, &cluster).await;
         disk.empty();
         cluster.wait_converged().await;
         load.finish(&cluster).await;
+    });
+}
+
+fn numbered(number: u64) -> Key {
+    key(&format!("data/{number:08}"))
+}
+
+/// Puts keys as fast as it can until that is refused, and returns how many there are.
+async fn fill_with_keys(client: &Client) -> u64 {
+    const BATCH: u64 = 1_000;
+    let value = Value::new(vec![7; 800]).unwrap();
+    for first in (0..).step_by(BATCH as usize) {
+        let puts = (first..first + BATCH).map(|it| Operation::put(numbered(it), value.clone()));
+        let put = client.write(WriteCommand::Batch { operations: puts.collect() });
+        let put = put.await.map(drop);
+        if is_refused(&put) {
+            return first;
+        }
+        put.unwrap();
+    }
+    unreachable!()
+}
+
+#[test]
+fn process_deleting_leads_out_of_a_disk_that_the_nodes_have_filled() {
+    isolated("disk_full::process_deleting_leads_out_of_a_disk_that_the_nodes_have_filled", async {
+        let mut cluster = ProcessCluster::new(|_| vec!["--history-ms".into(), "2000".into()]);
+        let _disks = [1, 2, 3].map(|id| SmallDisk::mount(&cluster.node_directory(id), 192));
+        cluster.launch(3).await;
+        let client = cluster.client().await;
+        let keys = fill_with_keys(&client).await;
+        assert!(keys > 100_000, "only {keys} keys fit");
+
+        cluster.kill_all();
+        cluster.restart_all();
+        cluster.wait_converged().await;
+        assert!(client.get(numbered(keys - 1)).await.unwrap().is_some());
+        let too_many = client.write(WriteCommand::DeleteRange { range: KeyRange::all() }).await;
+        assert!(too_many.unwrap_err().to_string().contains("DELETE_RANGE_KEYS_MAX"));
+        for first in (0..keys / 4).step_by(10_000) {
+            let [start, end] = [first, first + 10_000].map(|it| numbered(it).into_bytes());
+            let range = KeyRange::half_open(start, end);
+            client.write(WriteCommand::DeleteRange { range }).await.unwrap();
+        }
+        put_until(&client, Result::is_ok).await;
+        assert!(!cluster.logs().contains("stopped unexpectedly"), "{}", cluster.logs());
+        client.close().await;
+    });
+}
+
+#[test]
+fn process_a_node_starts_and_serves_reads_without_a_free_byte() {
+    isolated("disk_full::process_a_node_starts_and_serves_reads_without_a_free_byte", async {
+        let mut cluster = ProcessCluster::new(|_| Vec::new());
+        let disk = SmallDisk::mount(&cluster.node_directory(1), 128);
+        cluster.launch(1).await;
+        let client = cluster.client().await;
+        for number in 0..100 {
+            client.set(numbered(number), Value::new(vec![7; 10_000]).unwrap()).await.unwrap();
+        }
+        cluster.kill(1);
+        disk.fill(0);
+        for _ in 0..2 {
+            cluster.restart(1);
+            cluster.wait_converged().await;
+            assert!(client.get(numbered(99)).await.unwrap().is_some());
+            put_until(&client, is_refused).await;
+            cluster.terminate(1).await;
+        }
+        cluster.restart(1);
+        cluster.wait_converged().await;
+        disk.empty();
+        put_until(&client, Result::is_ok).await;
+        client.close().await;
+    });
+}
+
+/// The leader has room, but it must stop before its followers cannot even take deletes.
+#[test]
+fn process_puts_are_refused_while_a_majority_is_full() {
+    isolated("disk_full::process_puts_are_refused_while_a_majority_is_full", async {
+        let mut cluster = ProcessCluster::new(|_| Vec::new());
+        let disks = [1, 2, 3].map(|id| SmallDisk::mount(&cluster.node_directory(id), 128));
+        cluster.launch(3).await;
+        let client = cluster.client().await;
+        disks[1..].iter().for_each(|disk| disk.fill(24));
+        let names_a_follower = |put: &Result<(), WriteError>| {
+            is_refused(put) && put.as_ref().is_err_and(|it| it.to_string().contains("no majority"))
+        };
+        put_until(&client, names_a_follower).await;
+        client.delete(key("put")).await.unwrap();
+        disks[1].empty();
+        put_until(&client, Result::is_ok).await;
+        client.close().await;
     });
 }

@@ -162,7 +162,11 @@ impl SmallDisk {
         let disk = rustix::fs::statvfs(&self.path).unwrap();
         let left = mebibytes_left * 1024 * 1024;
         let bytes = (disk.f_bavail * disk.f_frsize).saturating_sub(left);
-        std::fs::write(self.filler(), vec![1; usize::try_from(bytes).unwrap()]).unwrap();
+        // A running node may take some of the space meanwhile.
+        if let Err(error) = std::fs::write(self.filler(), vec![1; usize::try_from(bytes).unwrap()])
+        {
+            assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
+        }
     }
 
     /// Makes room again.

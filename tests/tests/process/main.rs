@@ -8,10 +8,12 @@
 mod hosts;
 mod isolation;
 mod load;
+mod memory;
 mod object_storage;
 mod only_node;
 mod operator;
 mod ports;
+mod power_cut;
 mod probe;
 mod shell;
 

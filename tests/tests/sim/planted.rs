@@ -227,6 +227,16 @@ fn slow_a_sick_leader_that_stays_is_found() {
 }
 
 #[test]
+fn slow_a_disk_guard_that_counts_no_debts_is_found() {
+    is_found_in_liveness("only-percentage-counts", 5);
+}
+
+#[test]
+fn slow_a_read_error_that_condemns_a_state_is_found() {
+    is_found_in_liveness("read-error-is-damage", 13);
+}
+
+#[test]
 fn slow_a_lease_that_expires_during_an_outage_is_found() {
     is_found_in_liveness("outages-count-for-leases", 33);
 }

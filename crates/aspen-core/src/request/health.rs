@@ -98,6 +98,10 @@ impl Ailment {
     pub const APPLY_LAG: &str = "apply_lag";
     /// A certificate of the etcd gateway is not valid, or expires soon.
     pub const CERTIFICATE: &str = "certificate";
+    /// A table with a fixed limit, such as that of leases, is nearly full.
+    pub const TABLE_FILLING: &str = "table_filling";
+    /// A replica cannot be migrated to the newest state format.
+    pub const MIGRATION_BLOCKED: &str = "migration_blocked";
 
     /// Creates an ailment.
     pub fn new(cause: &str, is_severe: bool, detail: String) -> Self {

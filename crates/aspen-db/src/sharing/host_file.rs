@@ -17,7 +17,7 @@ use crate::files::with_file;
 /// Far more than an announcement needs.
 const HOST_FILE_BYTES_MAX: u64 = 64 * 1024;
 
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Announcement {
     /// The host's `listen` option.
     pub(super) address: Option<SocketAddr>,

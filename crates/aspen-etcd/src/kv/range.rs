@@ -182,10 +182,11 @@ impl View<'_> {
     }
 
     pub(super) fn hold(&mut self, bytes: usize) -> Result<()> {
-        if self.memory.amount() + bytes > RANGE_BYTES_MAX {
-            let detail = format!(
-                "the response exceeds {RANGE_BYTES_MAX} bytes (RANGE_BYTES_MAX); set a limit"
-            );
+        let bytes_max = RANGE_BYTES_MAX.min(self.memory.max() / 4 * 3);
+        if self.memory.amount() + bytes > bytes_max {
+            let limit =
+                if bytes_max < RANGE_BYTES_MAX { "memory_bytes_max" } else { "RANGE_BYTES_MAX" };
+            let detail = format!("the response exceeds {bytes_max} bytes ({limit}); set a limit");
             return Err(Error::new(Code::ResourceExhausted, detail));
         }
         self.memory.add(bytes)

@@ -4,7 +4,7 @@ mod claim;
 mod head;
 mod idle;
 mod inspect;
-mod keys;
+pub(super) mod keys;
 mod local;
 mod message;
 mod options;

@@ -38,13 +38,12 @@ pub(crate) struct WindowShare {
     bytes: u32,
 }
 
-impl Default for WindowBudget {
-    fn default() -> Self {
-        Self(Arc::new(Mutex::new(CLIENTS_WINDOW_BYTES)))
-    }
-}
-
 impl WindowBudget {
+    /// Returns the budget of all clients, of at most `bytes_max`.
+    pub(crate) fn within(bytes_max: usize) -> Self {
+        Self(Arc::new(Mutex::new(bytes_max.min(CLIENTS_WINDOW_BYTES as usize) as u32)))
+    }
+
     /// Returns the budget of one scoped ticket.
     pub(crate) fn quota() -> Self {
         Self(Arc::new(Mutex::new(quota(CLIENTS_WINDOW_BYTES as usize) as u32)))
@@ -92,7 +91,7 @@ mod tests {
 
     #[test]
     fn many_clients_share_what_one_had_and_give_it_back() {
-        let budget = WindowBudget::default();
+        let budget = WindowBudget::within(usize::MAX);
         let first = budget.take(CONNECTION_WINDOW_BYTES);
         assert_eq!(first.bytes, CONNECTION_WINDOW_BYTES);
         let others: Vec<WindowShare> =

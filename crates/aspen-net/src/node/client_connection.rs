@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::memory::{MemoryAccount, RequestMemory};
 use aspen_core::request::sql::SqlStatement;
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError};
 use aspen_core::{
@@ -41,10 +42,16 @@ pub(super) struct ClientConnection {
     pub(super) connections: Arc<Connections>,
     pub(super) handler: Arc<dyn RequestHandler>,
     pub(super) budget: Option<TicketBudget>,
+    pub(super) memory: Option<Arc<MemoryAccount>>,
 }
 
 impl ClientConnection {
     pub(super) async fn answer(self: Arc<Self>, message: ClientMessage) {
+        let memory = self.memory.clone().map(RequestMemory::new);
+        RequestMemory::scope(memory, self.dispatch(message)).await;
+    }
+
+    async fn dispatch(&self, message: ClientMessage) {
         match message {
             ClientMessage::Batch(WithChannels { inner, tx, .. }) => {
                 self.answer_batch(inner.0, tx).await
@@ -98,7 +105,7 @@ impl ClientConnection {
             responses = join_all(handling) => responses,
             () = tx.closed(), if only_queries => return,
         };
-        let bytes = send_responses(&tx, responses, encoded_within_limit).await;
+        let bytes = send_responses(&tx, responses, encoded_within_limit, 0).await;
         keep_stoppable(&tx, bytes).await;
     }
 
@@ -131,7 +138,7 @@ impl ClientConnection {
             responses = handling => responses,
             () = tx.closed(), if only_queries => return,
         };
-        let bytes = send_responses(&tx, responses, within_limit).await;
+        let bytes = send_responses(&tx, responses, within_limit, 0).await;
         keep_stoppable(&tx, bytes).await;
     }
 
@@ -210,7 +217,7 @@ async fn send_parts<R: RpcMessage>(
                 () = tx.closed(), if ends_with_caller => return Err(()),
             };
             let Some(responses) = responses else { break };
-            bytes += send_responses(tx, responses, within_limit).await;
+            bytes = send_responses(tx, responses, within_limit, bytes).await;
         }
         keep_stoppable(tx, bytes).await;
         Ok(())
@@ -227,17 +234,18 @@ async fn keep_stoppable<T: RpcMessage>(tx: &mpsc::Sender<T>, bytes: usize) {
     }
 }
 
-/// Sends the responses, in as many messages as their sizes need, and returns their size.
+/// Sends the responses, in as many messages as their sizes need. Returns `total` plus their size.
 async fn send_responses<R: RpcMessage>(
     tx: &mpsc::Sender<Vec<R>>,
     responses: Vec<R>,
     within_limit: impl Fn(R) -> (R, usize),
+    mut total: usize,
 ) -> usize {
-    let (mut message, mut bytes, mut total) = (Vec::with_capacity(responses.len()), 0, 0);
+    let (mut message, mut bytes) = (Vec::with_capacity(responses.len()), 0);
     for response in responses {
         let (response, len) = within_limit(response);
         if bytes + len > RESPONSE_BYTES_TARGET && !message.is_empty() {
-            if tx.send(std::mem::take(&mut message)).await.is_err() {
+            if !send(tx, std::mem::take(&mut message), total).await {
                 return total;
             }
             bytes = 0;
@@ -246,9 +254,23 @@ async fn send_responses<R: RpcMessage>(
         total += len;
         message.push(response);
     }
-    // The client may have stopped waiting.
-    let _ = tx.send(message).await;
+    send(tx, message, total).await;
     total
+}
+
+/// Encodes a message once there is memory for the stream's `total` bytes. Returns false if the
+/// client has stopped waiting.
+async fn send<T: RpcMessage>(tx: &mpsc::Sender<T>, message: T, total: usize) -> bool {
+    if total >= STOPPABLE_BYTES_MIN
+        && let Some(memory) = RequestMemory::current()
+    {
+        tokio::select! {
+            biased;
+            () = memory.cover(total) => {}
+            () = tx.closed() => return false,
+        }
+    }
+    tx.send(message).await.is_ok()
 }
 
 /// The response and its length, or an error instead when it does not fit in a message.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use aspen_core::memory::MemoryAccount;
 use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::boxed;
@@ -68,6 +69,7 @@ pub struct NodeNet {
     transport: Arc<PeerTransport>,
     batchers: Batchers,
     rate_limiter: Arc<RateLimiter>,
+    memory: std::sync::OnceLock<Arc<MemoryAccount>>,
     nodes: Mutex<BTreeMap<NodeId, EndpointKey>>,
     serving: AtomicBool,
     /// The tasks of [`NodeNet::serve`] end when this is dropped.
@@ -119,6 +121,7 @@ impl NodeNet {
             nodes: Mutex::default(),
             cookies: Arc::new(Keyring::new(options.cookie.clone())),
             rate_limiter: Arc::default(),
+            memory: Default::default(),
             serving: AtomicBool::new(false),
             alive: watch::Sender::new(()),
             options,
@@ -207,6 +210,12 @@ impl NodeNet {
         self.rate_limiter.set_limits(limits);
     }
 
+    /// Counts the memory of clients' requests in an account. Call it before serving.
+    #[doc(hidden)]
+    pub fn set_memory_account(&self, account: Arc<MemoryAccount>) {
+        self.memory.get_or_init(|| account);
+    }
+
     /// How many requests the rate limits have refused.
     pub fn rate_limited(&self) -> RateLimited {
         self.rate_limiter.refused()
@@ -260,7 +269,8 @@ impl NodeNet {
             requests,
             limits: Limits::new(self.options.connections_max),
             rate_limiter: Arc::clone(&self.rate_limiter),
-            window_budget: WindowBudget::default(),
+            window_budget: WindowBudget::within(self.options.inbound_bytes_max),
+            memory: self.memory.get().cloned(),
         });
         runtime::spawn(server.run(self.dialer.standby.clone(), self.alive.subscribe()));
         let (transport, stop) = (Arc::clone(&self.transport), self.alive.subscribe());

@@ -49,6 +49,7 @@ pub(crate) struct Server {
     pub(crate) limits: Limits,
     pub(crate) rate_limiter: Arc<RateLimiter>,
     pub(crate) window_budget: WindowBudget,
+    pub(crate) memory: Option<Arc<aspen_core::memory::MemoryAccount>>,
     pub(crate) refusal_log: LogLimit,
 }
 
@@ -207,6 +208,7 @@ impl Server {
             connections: Arc::clone(&self.connections),
             handler: admitted.named.clone().map_or(self.requests.clone(), |named| named),
             budget: admitted.ticket.and_then(|ticket| self.rate_limiter.budget(ticket, own)),
+            memory: self.memory.clone(),
         });
         let serving = serve_streams::<ClientService, _, _>(
             connection,

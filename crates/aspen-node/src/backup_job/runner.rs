@@ -152,6 +152,8 @@ impl JobRunner {
             }
             return self.watched(self.plan.follow(&store, &mut observe)).await;
         };
+        // An earlier process may have ended between its backup and the removal of old ones.
+        let _ = self.plan.prune().await;
         loop {
             self.wait_until_due(period_ms).await;
             self.reached(self.watched(self.plan.back_up_once(&store().await?)).await?);

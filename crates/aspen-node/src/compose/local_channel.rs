@@ -57,6 +57,8 @@ impl LocalChannel {
     ) -> Result<ClientResponse, CallError> {
         let label = RequestLabel::from(&request);
         let handling = self.service.handle(self.caller(), vec![request]);
+        // The response is not sent to the client whose request may have led to this one.
+        let handling = aspen_core::memory::RequestMemory::scope(None, handling);
         let Ok(mut answers) = runtime::timeout(timeout, handling).await else {
             self.core.counters.requests.record_timeout(label, timeout);
             return Err(CallError::Timeout);

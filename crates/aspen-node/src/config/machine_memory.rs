@@ -33,7 +33,14 @@ fn cgroup_limit(line: &str, read: impl Fn(&Path) -> Option<String>) -> Option<us
     };
     let dirs = Path::new(path).ancestors().map(|dir| Path::new(mount).join(dir));
     let paths = dirs.flat_map(|dir| files.iter().map(move |file| dir.join(file)));
-    paths.filter_map(|path| read(&path)?.trim().parse().ok()).min()
+    // With cgroup v1, this is the only sign of a limit above the container's root.
+    let stats =
+        Path::new(path).ancestors().map(|dir| Path::new(mount).join(dir).join("memory.stat"));
+    let inherited = stats.filter_map(|path| {
+        let limit = |line: &str| line.strip_prefix("hierarchical_memory_limit ")?.parse().ok();
+        read(&path)?.lines().find_map(limit)
+    });
+    paths.filter_map(|path| read(&path)?.trim().parse().ok()).chain(inherited).min()
 }
 
 #[cfg(test)]
@@ -48,6 +55,7 @@ mod tests {
             ("0::/a/b", "a/memory.high", "200\n", 200),
             ("0::/a/b", "c/memory.max", "200\n", 8192),
             ("4:memory:/docker/a\n0::/", "memory/memory.limit_in_bytes", "300\n", 300),
+            ("4:memory:/a/b", "memory/memory.stat", "rss 1\nhierarchical_memory_limit 400\n", 400),
             ("4:memory:/a", "memory/a/memory.limit_in_bytes", "9223372036854771712\n", 8192),
         ] {
             let read = |path: &Path| match path.to_str()? {

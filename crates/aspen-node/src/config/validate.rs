@@ -1,5 +1,6 @@
 //! Validation of a whole configuration.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -65,7 +66,12 @@ impl Config {
             return Err(ConfigError::invalid("dir", detail));
         }
         let parent = self.dir.parent().filter(|parent| !parent.as_os_str().is_empty());
-        if !self.dir.exists() && !parent.is_none_or(Path::is_dir) {
+        // Other failures of the lookup are reported when the directory is opened.
+        let is_missing = |dir: &Path| match dir.metadata() {
+            Ok(found) => !found.is_dir(),
+            Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
+        };
+        if parent.is_some_and(is_missing) {
             let detail =
                 format!("cannot be created: the parent of {} is missing", self.dir.display());
             return Err(ConfigError::invalid("dir", detail));

@@ -114,7 +114,9 @@ impl Identity {
         let identity = Self::load(dir)?.ok_or_else(missing)?;
         let capabilities = identity.capabilities.union(enabled);
         if capabilities == identity.capabilities {
-            return Ok(());
+            // The last attempt may have failed at this step.
+            let synced = std::fs::File::open(dir).and_then(|dir| dir.sync_all());
+            return synced.map_err(|error| DataDirError::io(dir, &error));
         }
         Self { capabilities, ..identity }.save(dir)
     }

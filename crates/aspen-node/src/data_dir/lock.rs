@@ -41,7 +41,8 @@ impl DirLock {
         }
         let modified = |file: &File| file.metadata().and_then(|found| found.modified()).ok();
         let modified_before = modified(&file);
-        write_owner(&mut file).map_err(|error| io(&error))?;
+        // The id only improves an error message, and a node must start on a full disk.
+        let _ = write_owner(&mut file);
         Ok(Self { modified_before, modified: modified(&file), _file: file })
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use aspen_core::GroupId;
 
-use super::DiskUsage;
+use super::{DiskSpace, DiskUsage};
 use crate::data_dir::{LOG_FILE, group_dir};
 
 /// The file that [`try_write`] overwrites.
@@ -16,18 +16,20 @@ const CHECK_FILE: &str = "disk-check";
 /// The unit in which a file system counts what a file takes, whatever its own blocks are.
 const ALLOCATION_BYTES: u64 = 512;
 
-/// The sizes for a data directory.
-pub(super) fn usage(dir: &Path) -> io::Result<DiskUsage> {
+pub(super) fn space(dir: &Path) -> io::Result<DiskSpace> {
     let disk = rustix::fs::statvfs(dir)?;
     let used_blocks = disk.f_blocks.saturating_sub(disk.f_bfree);
     let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+    let size_bytes = bytes(used_blocks.saturating_add(disk.f_bavail));
+    Ok(DiskSpace { size_bytes, free_bytes: bytes(disk.f_bavail) })
+}
+
+/// The sizes for a data directory.
+pub(super) fn usage(dir: &Path) -> io::Result<DiskUsage> {
+    let DiskSpace { size_bytes, free_bytes } = space(dir)?;
     let log_bytes = std::fs::metadata(dir.join(LOG_FILE)).map_or(0, |file| allocated(&file));
-    Ok(DiskUsage {
-        size_bytes: bytes(used_blocks.saturating_add(disk.f_bavail)),
-        free_bytes: bytes(disk.f_bavail),
-        log_bytes,
-        state_bytes: files_bytes(dir).saturating_sub(log_bytes),
-    })
+    let state_bytes = files_bytes(dir).saturating_sub(log_bytes);
+    Ok(DiskUsage { size_bytes, free_bytes, log_bytes, state_bytes })
 }
 
 /// What the state of a group takes, without the snapshots in the directory below it.

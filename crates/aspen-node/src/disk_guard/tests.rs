@@ -1,85 +1,70 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use aspen_core::{ClientId, Command, Key, Operation, Revision, Transaction, Value};
 
-use aspen_core::{
-    Applied, ClientId, Command, ErrorKind, Key, Operation, Revision, Transaction, Value,
-};
-
-use super::{DiskGuard, DiskLevel, DiskLimits, DiskProbe};
+use super::DiskSpace;
+use super::account::Account;
+use super::cost::{Cost, Effect};
 #[cfg(not(madsim))]
-use super::{FileSystemProbe, percent};
+use super::{DiskProbe, FileSystemProbe, percent};
 
-struct Dial(AtomicU8);
+const MIB: u64 = 1 << 20;
 
-impl DiskProbe for Dial {
-    fn used_percent(&self) -> std::io::Result<u8> {
-        match self.0.load(Ordering::Relaxed) {
-            u8::MAX => Err(std::io::Error::other("gone")),
-            percent => Ok(percent),
-        }
-    }
+fn put(bytes: usize) -> Operation {
+    Operation::put(Key::try_from("k").unwrap(), Value::new(vec![0; bytes]).unwrap())
 }
 
-fn guard() -> (Arc<Dial>, DiskGuard) {
-    let dial = Arc::new(Dial(AtomicU8::new(10)));
-    let limits = DiskLimits { warn_percent: 80, refuse_percent: 95 };
-    (dial.clone(), DiskGuard::new(dial, limits))
+fn delete() -> Operation {
+    Operation::Delete { key: Key::try_from("k").unwrap() }
 }
 
-fn put() -> Operation {
-    Operation::put(Key::try_from("k").unwrap(), Value::try_from("v").unwrap())
+fn cost(success: Vec<Operation>, failure: Vec<Operation>) -> Cost {
+    Cost::of(&Command::Transaction(Transaction { success, failure, ..Transaction::default() }))
 }
 
-fn transaction(success: Vec<Operation>, failure: Vec<Operation>) -> Command {
-    Command::Transaction(Transaction { success, failure, ..Transaction::default() })
+fn measure(account: &Account, free_mib: u64, owed_mib: u64) {
+    let space = DiskSpace { size_bytes: 512 * MIB, free_bytes: free_mib * MIB };
+    account.update(account.begin(), owed_mib * MIB, space);
 }
 
 #[test]
-fn levels_follow_the_probe() {
-    let (dial, guard) = guard();
-    let expected = [
-        (79, DiskLevel::Normal),
-        (80, DiskLevel::Warning),
-        (95, DiskLevel::Full),
-        (3, DiskLevel::Normal),
-    ];
-    for (percent, level) in expected {
-        dial.0.store(percent, Ordering::Relaxed);
-        guard.check();
-        assert_eq!((guard.used_percent(), guard.level()), (percent, level));
+fn a_write_grows_unless_it_deletes_and_stores_little() {
+    assert_eq!(cost(vec![put(1)], vec![]).effect, Effect::Grows);
+    assert_eq!(cost(vec![delete()], vec![put(1)]).effect, Effect::Grows);
+    assert_eq!(cost(vec![put(5_000), delete()], vec![]).effect, Effect::Grows);
+    assert_eq!(cost(vec![put(1), delete()], vec![]).effect, Effect::Frees);
+    let open = Command::OpenSession { client: ClientId::new([1; 16]) };
+    for command in [open, Command::Compact { horizon: Revision::new(1) }] {
+        assert_eq!(Cost::of(&command).effect, Effect::Negligible);
     }
 }
 
 #[test]
-fn a_failed_probe_changes_nothing() {
-    let (dial, guard) = guard();
-    dial.0.store(96, Ordering::Relaxed);
-    guard.check();
-    dial.0.store(u8::MAX, Ordering::Relaxed);
-    guard.check();
-    assert_eq!(guard.level(), DiskLevel::Full);
+fn puts_count_until_the_disk_is_measured_after_their_end() {
+    let (account, put) = (Account::new(), cost(vec![put(1_000_000)], vec![]));
+    measure(&account, 128 + 20, 0);
+    let charges: Vec<_> = std::iter::from_fn(|| account.try_charge(&put)).collect();
+    assert_eq!(charges.len(), 3);
+    measure(&account, 128 + 20, 0);
+    drop(charges);
+    assert!(account.try_charge(&put).is_none());
+    measure(&account, 128 + 20, 16);
+    assert!(account.try_charge(&put).is_none());
+    measure(&account, 128 + 20, 0);
+    assert!(account.try_charge(&put).is_some());
 }
 
 #[test]
-fn a_full_disk_refuses_puts_and_lets_deletes_go_on() {
-    let (dial, guard) = guard();
-    guard.admit(&transaction(vec![put()], vec![])).unwrap();
-    dial.0.store(95, Ordering::Relaxed);
-    guard.check();
-    for command in [transaction(vec![put()], vec![]), transaction(vec![], vec![put()])] {
-        let error = guard.admit(&command).unwrap_err();
-        assert_eq!((error.kind(), error.applied), (ErrorKind::Unavailable, Applied::No));
-        assert!(error.to_string().contains("95 %"), "{error}");
-    }
-    let delete = Operation::Delete { key: Key::try_from("k").unwrap() };
-    guard.admit(&transaction(vec![delete.clone()], vec![])).unwrap();
-    guard.admit(&transaction(vec![put(), delete.clone()], vec![])).unwrap();
-    let large = Operation::put(Key::try_from("k").unwrap(), Value::new(vec![0; 5_000]).unwrap());
-    guard.admit(&transaction(vec![large, delete], vec![])).unwrap_err();
-    guard.admit(&Command::OpenSession { client: ClientId::new([1; 16]) }).unwrap();
-    guard.admit(&Command::Compact { horizon: Revision::new(1) }).unwrap();
+fn deletes_use_the_reserve_but_leave_a_floor() {
+    let account = Account::new();
+    let (small, large) = (cost(vec![delete()], vec![]), cost(vec![delete(); 10_000], vec![]));
+    let fits = |cost: &Cost| account.try_charge(cost).is_some();
+    measure(&account, 100, 0);
+    assert!(!fits(&cost(vec![put(1)], vec![])) && fits(&large));
+    measure(&account, 10, 0);
+    assert!(!fits(&large) && fits(&small));
+    measure(&account, 8, 0);
+    assert!(!fits(&small));
 }
 
 #[cfg(not(madsim))]

@@ -241,6 +241,11 @@ impl Backend for NodeBackend {
         self.core.registry.known.read().etcd.alarms.iter().map(alarm).collect()
     }
 
+    fn aged_revision(&self, interval: Duration, age: Duration) -> Option<Revision> {
+        let group = self.replica().ok()?;
+        group.upkeep().aged_revision(group.state().revision(), interval, age)
+    }
+
     fn is_disk_full(&self) -> bool {
         self.core.guard.level() == DiskLevel::Full
     }

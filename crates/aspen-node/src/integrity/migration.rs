@@ -98,6 +98,8 @@ async fn migrate_next(core: &Core, client: &Client) -> Duration {
             Ok(()) => (migrate_group(core, client, replica, format).await, RETRY_AFTER),
             Err(error) => (Err(error), ROOM_RETRY_AFTER),
         };
+        let obstacle = |error| format!("the state of {group} cannot be migrated yet: {error}");
+        *core.integrity.migration_obstacle.lock() = migrated.as_ref().err().map(obstacle);
         match migrated {
             Ok(true) => tracing::info!(%group, ?format, "migrated a replica"),
             Ok(false) => {}

@@ -1,7 +1,7 @@
 //! Quarantine of damaged replicas, and their rebuild from a peer's snapshot.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use std::time::Duration;
 use aspen_core::request::integrity::Quarantine;
 use aspen_core::{GroupId, NodeId, Transport, runtime};
 use aspen_raft::SnapshotFetch;
-use aspen_storage::state::{StateRebuild, stored_position};
+use aspen_storage::GroupLog;
+use aspen_storage::state::{self, StateRebuild, stored_position};
 
 use crate::compose::{GroupSource, open_group};
 use crate::core::Core;
@@ -20,6 +21,9 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// The pause after a rebuild has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// The pause between two readings of a damaged state, in multiples of the time that one takes.
+const RECHECK_PAUSES: u32 = 20;
 
 pub(crate) const NO_OTHER_REPLICA: &str = "there is no other replica; its files are kept, so \
     restore a backup into a new cluster (see \"Damaged files\" in docs/recovery.md)";
@@ -110,8 +114,38 @@ pub async fn rebuild_state(
     rebuild_on(None, source, transport, group, nodes).await
 }
 
+/// Returns whether a state that was marked as damaged reads correctly now, and can be opened.
+pub(crate) async fn clear_passed_damage(dir: PathBuf, group: GroupId, log: &dyn GroupLog) -> bool {
+    let purged = log.state().purged.map(|(index, _)| index);
+    let clear = move || state::clear_passed_damage(&dir, group, purged);
+    matches!(runtime::spawn_blocking(clear).await, Ok(Ok(true)))
+}
+
 /// With a `core`, the download yields to clients and reports its progress.
 async fn rebuild_on(
+    core: Option<&Core>,
+    source: &dyn GroupSource,
+    transport: &Arc<dyn Transport>,
+    group: GroupId,
+    nodes: &[NodeId],
+) -> io::Result<()> {
+    let Err(error) = download(core, source, transport, group, nodes).await else { return Ok(()) };
+    if error.to_string() == DISPUTED {
+        return Err(error);
+    }
+    // The error advises a restore, so the damage must be certain.
+    let last = core.and_then(|core| core.integrity.rechecks.lock().get(&group).copied());
+    let is_due = last.is_none_or(|(ended, took)| runtime::elapsed(ended) >= RECHECK_PAUSES * took);
+    let Some((log, dir)) = source.files(group).await.filter(|_| is_due) else { return Err(error) };
+    let began = runtime::now();
+    let is_intact = clear_passed_damage(dir, group, &*log).await;
+    if let Some(core) = core {
+        core.integrity.rechecks.lock().insert(group, (runtime::now(), runtime::elapsed(began)));
+    }
+    if is_intact { Ok(()) } else { Err(error) }
+}
+
+async fn download(
     core: Option<&Core>,
     source: &dyn GroupSource,
     transport: &Arc<dyn Transport>,

@@ -23,6 +23,9 @@ const RESULT_WAIT: Duration = Duration::from_millis(500);
 /// How often to look for a group that is due, at most.
 const SCHEDULE_TICK: Duration = Duration::from_secs(60);
 
+/// The first look is early, for processes that live for seconds.
+const FIRST_TICK: Duration = Duration::from_secs(1);
+
 /// How often to look for a replica that is disputed or was copied.
 const DOUBT_TICK: Duration = Duration::from_secs(10);
 
@@ -107,7 +110,11 @@ fn start(core: &Core, group: Arc<Group>, pace: Pace) -> PendingResult {
 fn log(group: GroupId, verification: &Verification) {
     for check in verification.replicas.iter().filter(|check| check.verdict != Verdict::Agrees) {
         let (node, verdict, detail) = (check.node, check.verdict.name(), &check.detail);
-        tracing::warn!(%group, %node, verdict, detail, "a replica failed its verification");
+        if check.verdict == Verdict::NotCompared {
+            tracing::warn!(%group, %node, verdict, detail, "a replica was not compared");
+        } else {
+            tracing::warn!(%group, %node, verdict, detail, "a replica failed its verification");
+        }
     }
     if verification.verdict() == Verdict::Agrees {
         tracing::info!(%group, "all replicas agree");
@@ -117,8 +124,8 @@ fn log(group: GroupId, verification: &Verification) {
 /// Compares the groups that this node leads when they are due, one at a time, until it is dropped.
 pub(crate) async fn verify_on_schedule(core: Arc<Core>) {
     let Some(every) = core.integrity.verify_every else { return };
-    loop {
-        runtime::sleep(SCHEDULE_TICK.min(every / 2)).await;
+    for tick in std::iter::once(FIRST_TICK).chain(std::iter::repeat(SCHEDULE_TICK)) {
+        runtime::sleep(tick.min(every / 2)).await;
         for group in core.host.groups() {
             let (id, registry) = (group.id(), core.registry());
             let is_due = period(id, group.verified_ms(), every)

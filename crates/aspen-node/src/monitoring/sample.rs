@@ -150,6 +150,7 @@ impl Monitor {
                 unreachable_shards(core),
             ),
             Family::gauge("aspen_watches", "Open watches.", core.watches.count()),
+            table_fill(core),
             Family::gauge(
                 "aspen_upgrade_pending_capabilities",
                 "Capabilities of this node that wait for the upgrade to be finished.",
@@ -219,6 +220,16 @@ impl Monitor {
         families.extend(deprecated::log_families(&log));
         families
     }
+}
+
+fn table_fill(core: &Core) -> Family {
+    let labelled = |(table, share): (&str, f64)| (vec![("table", table.to_owned())], share);
+    let help = "How full a table is, from 0 to 1, in the group led here in which it is fullest.";
+    Family::gauges(
+        "aspen_table_fill_ratio",
+        help,
+        crate::counters::table_fill::shares(core).map(labelled),
+    )
 }
 
 /// Covers shards that have no replica left to report on them.

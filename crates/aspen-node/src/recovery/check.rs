@@ -148,8 +148,7 @@ fn check_state(
     if !problems.is_empty() {
         return Ok(problems);
     }
-    let position = state::stored_position(&path, group)?.and_then(|stored| stored.applied.position);
-    Ok(Vec::from_iter(gap(purged, position.map(|position| position.index))))
+    Ok(Vec::from_iter(gap(purged, state::index_in_files(&path, group)?)))
 }
 
 fn check_states(dir: &DataDir, groups: PurgedByGroup) -> Findings {

@@ -1,5 +1,6 @@
 //! Reads and writes of a batch: those of one group share a call, and so a round of consensus.
 
+mod admission;
 pub(crate) mod backup;
 pub(crate) mod checks;
 pub(crate) mod closed_shard;
@@ -33,6 +34,7 @@ use super::cross_shard::{client_clocks, extended_commits};
 use crate::contention::led_shard;
 use crate::core::Core;
 use crate::counters::foreground::Served;
+use crate::disk_guard::{Cost, DiskAdmission};
 use crate::peers::directory::Directory;
 
 /// A batch, sorted by what can share a call. Positions are the requests' places in it.
@@ -58,8 +60,7 @@ impl Batch {
         requests.push(request);
     }
 
-    /// Adds a write, unless the disk or the shard has no room for it, or a read or snapshot goes
-    /// first.
+    /// Adds a write, unless the shard has no room for it, or a read or snapshot goes first.
     pub(super) fn propose(
         &mut self,
         position: usize,
@@ -71,7 +72,7 @@ impl Batch {
         let admitted = client_clocks::admit(core, group, &command)
             .and_then(|()| extended_commits::admit(core, &command))
             .map_err(WriteError::from);
-        if let Err(refusal) = admitted.and_then(|()| core.guard.admit(&command)) {
+        if let Err(refusal) = admitted {
             return self.answer(position, ClientResponse::Propose(Err(refusal)));
         }
         if let Some(held) = core.cross_shard.waiting_snapshots.overtaken_by(group, &command) {
@@ -151,7 +152,7 @@ pub(super) async fn propose(
             let moved = group.state().resize_number().and_then(|_| core.registry().moved(id));
             let locks = proposals.iter().map(|it| SnapshotLock::of(&it.command)).enumerate();
             let locks: Vec<_> = locks.filter_map(|(at, lock)| Some((at, lock?))).collect();
-            let answers = extended_commits::propose(core, &group, proposals).await;
+            let answers = admission::propose(core, &group, proposals).await;
             for (at, lock) in locks {
                 let reply = answers.get(at).and_then(|answer| answer.as_ref().ok());
                 core.cross_shard.waiting_snapshots.record(id, lock, reply);
@@ -181,9 +182,8 @@ pub(super) async fn propose_etcd(
     let stored_bytes = command.stored_bytes();
     let proposing = async {
         let group = etcd_replica(core)?;
-        if stored_bytes > 0 {
-            core.guard.require_room()?;
-        }
+        let mut disk = DiskAdmission::new(&core.guard, &core.host, &group);
+        disk.admit(Cost::of_etcd(&command)).await?;
         core.counters.proposals.add(GroupId::ETCD, 1);
         let registry = core.registry();
         let (session, command) = (Some(session), ExtendedCommand::etcd(command, &registry.enabled));

@@ -6,6 +6,8 @@ use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
 
+use aspen_core::MESSAGE_BYTES_MAX;
+use aspen_core::memory::MemoryAccount;
 use aspen_core::{NodeId, runtime};
 use aspen_net::{Cookie, NetTimings, NodeNet, NodeNetOptions, RateLimits, Reach, SecretKey};
 use tokio::net::{TcpListener, TcpSocket};
@@ -24,7 +26,11 @@ pub(super) async fn bind(
     let secret = secret_key(dir).await?;
     let cookie = cookie(config).await?;
     let secondary = secondary_cookie(open, &cookie).await?;
+    let defaults = NodeNetOptions::new(NodeId::new(config.id), secret, cookie);
+    let budget = Some(open.memory_bytes_max).filter(|bytes| *bytes > 0);
+    let inbound_bytes = budget.map_or(usize::MAX, |bytes| (bytes / 4).max(2 * MESSAGE_BYTES_MAX));
     let options = NodeNetOptions {
+        inbound_bytes_max: defaults.inbound_bytes_max.min(inbound_bytes),
         listen: dir.listen_address(config.listen),
         advertise: config.advertise.0.clone(),
         reach: reach(config),
@@ -33,9 +39,10 @@ pub(super) async fn bind(
             idle_timeout_ms: open.idle_timeout_ms,
             ..NetTimings::default()
         },
-        ..NodeNetOptions::new(NodeId::new(config.id), secret, cookie)
+        ..defaults
     };
     let net = NodeNet::bind(options).await?;
+    budget.into_iter().for_each(|bytes| net.set_memory_account(MemoryAccount::new(bytes)));
     secondary.into_iter().for_each(|cookie| net.set_secondary_cookie(cookie));
     net.set_rate_limits(RateLimits {
         operations_per_s: config.ticket_operations_per_s_max.and_then(NonZeroU64::new),
@@ -44,7 +51,11 @@ pub(super) async fn bind(
     if let Some(bound) = net.bound_addresses().first() {
         let mut address = config.listen;
         address.set_port(bound.port());
-        dir.save_listen_address(address)?;
+        if dir.listen_address(config.listen) != address
+            && let Err(error) = dir.save_listen_address(address)
+        {
+            tracing::warn!(%error, "the node may get another port at its next start");
+        }
     }
     Ok(net)
 }

@@ -9,7 +9,7 @@ use aspen_raft::OpenError;
 use aspen_storage::error_text::{has_advice, without_advice};
 use aspen_storage::own_files::OpenedPath;
 use aspen_storage::state::StateFormat;
-use aspen_storage::{GroupLog, LogError, LogOptions, RedbLogStore, StateError, StateMachine};
+use aspen_storage::{GroupLog, LogError, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
@@ -44,7 +44,7 @@ impl Storage {
         let allows_damage = dir.peers().iter().any(|peer| peer.id != dir.identity().node);
         let path = dir.log_file();
         let open = move || {
-            let log = RedbLogStore::open(&path, LogOptions::default())?;
+            let log = RedbLogStore::open_with_reserve(&path)?;
             Ok((log, OpenedPath::new(&path)?))
         };
         let (log, log_file) = runtime::spawn_blocking(open).await?.map_err(with_advice)?;
@@ -68,6 +68,10 @@ impl Storage {
         let held = self.log.groups();
         let others = held.iter().copied().filter(|group| *group != GroupId::META);
         for group in [GroupId::META].into_iter().chain(others) {
+            if !allows_damage && held.contains(&group) {
+                let (dir, log) = (self.path.join(group.to_string()), self.log.group(group));
+                crate::integrity::clear_passed_damage(dir, group, &*log).await;
+            }
             match self.open_state(group, sibling_count(group, &held)).await? {
                 Ok(state) => drop(self.states.lock().insert(group, state)),
                 Err(StateError::Corrupt(_)) if allows_damage => {}
@@ -265,6 +269,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use aspen_core::{NodeId, ShardId};
+    use aspen_storage::LogOptions;
     use bytes::Bytes;
 
     /// Opens the storage of a node and both groups, each with a vote in its log.

@@ -7,7 +7,7 @@ use aspen_core::WatchError;
 use aspen_core::access::quota;
 
 /// How many watches the sessions of a node hold together, at some 300 bytes each.
-const WATCHES_MAX: usize = 200_000;
+pub(crate) const WATCHES_MAX: usize = 200_000;
 
 /// The watches of all sessions, and of those with the same scoped ticket.
 #[derive(Clone)]

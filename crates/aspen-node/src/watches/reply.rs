@@ -33,6 +33,10 @@ impl ReplyBuilder {
         self.events.is_empty() && self.unsynced.is_empty() && self.ended.is_empty()
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// How many more bytes fit.
     pub(super) fn room_bytes(&self) -> usize {
         REPLY_BYTES.saturating_sub(self.bytes)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use aspen_core::memory::RequestMemory;
 use aspen_core::runtime::{self, Elapsed, Instant};
 use aspen_core::{
     InvalidRequest, Revision, WATCH_SESSION_WATCHES_MAX, WATCH_WAIT_MS_MAX, WatchAdd, WatchError,
@@ -15,7 +16,7 @@ use tokio::sync::{MutexGuard, Notify};
 
 use super::counts::{WatchCounts, too_many};
 use super::index::{WatchIndex, Watcher};
-use super::reply::ReplyBuilder;
+use super::reply::{REPLY_BYTES, ReplyBuilder};
 use super::round;
 
 /// How long a poll waits for those before it, once they are due. When one of them is lost, so is
@@ -152,7 +153,7 @@ impl Session {
             tokio::pin!(later);
             later.as_mut().enable();
             let (front, newest) = (state.front.clone(), group.state().revision());
-            round::run(group, &mut state, &mut reply).await?;
+            run_round(group, &mut state, &mut reply).await?;
             debug_assert!(state.unsynced.keys().all(|id| state.watchers.contains_key(id)));
             if !reply.is_empty() || poll.sequence < self.waits_from.load(Ordering::Acquire) {
                 break;
@@ -246,4 +247,20 @@ impl Drop for SessionState {
     fn drop(&mut self) {
         self.counts.remove(self.watchers.len());
     }
+}
+
+/// Collects events. Only so many polls do that at a time, until their replies have memory.
+async fn run_round(
+    group: &Group,
+    state: &mut SessionState,
+    reply: &mut ReplyBuilder,
+) -> Result<(), WatchPollError> {
+    let Some(memory) = RequestMemory::current() else {
+        return round::run(group, state, reply).await;
+    };
+    let turn = memory.account().watch_rounds.reserve_soon(2 * REPLY_BYTES).await;
+    let _turn = turn.map_err(aspen_core::ReadError::from)?;
+    round::run(group, state, reply).await?;
+    memory.cover(reply.bytes()).await;
+    Ok(())
 }

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use aspen_core::{GroupId, Reply, runtime};
 use aspen_storage::state::apply::LogBatch;
-use aspen_storage::{AppliedState, Entry, EntryPayload, StateMachine};
+use aspen_storage::{AppliedState, Entry, EntryPayload, StateError, StateMachine};
 use futures_util::stream::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 
 use crate::adapter::apply_backlog::ApplyBacklog;
+use crate::adapter::durability::Durability;
 use crate::adapter::snapshot_data::{ReceivedFile, SnapshotData, file_covering, meta_of};
 use crate::adapter::types::{
     LogId, RaftEntry, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
@@ -35,6 +36,9 @@ const APPLY_CALL_BYTES: usize = 256 * 1024;
 /// The same while storage delays `apply`.
 const DELAYED_CALL_BYTES: usize = 32 * 1024;
 
+/// The shortest pause after a snapshot did not fit on the disk.
+const INSTALL_RETRY_MIN: Duration = Duration::from_secs(5);
+
 /// How long a simulation holds up `apply`.
 const APPLY_DELAY: Duration = Duration::from_millis(100);
 
@@ -47,6 +51,7 @@ pub(crate) struct StateAdapter {
     log: Arc<dyn aspen_storage::GroupLog>,
     counters: Arc<HostCounters>,
     vitals: Option<(Arc<Vitals>, GroupId)>,
+    durability: Arc<Durability>,
     digests: Arc<DigestRounds>,
     backlog: Arc<ApplyBacklog>,
     meter: Arc<ApplyMeter>,
@@ -70,6 +75,7 @@ impl StateAdapter {
             log,
             counters: Arc::default(),
             vitals: None,
+            durability: Arc::default(),
             digests: Arc::default(),
             backlog: Arc::default(),
             meter: Arc::default(),
@@ -85,6 +91,10 @@ impl StateAdapter {
     /// The same, watched for stalls.
     pub(crate) fn with_vitals(self, vitals: Arc<Vitals>, group: GroupId) -> Self {
         Self { vitals: Some((vitals, group)), ..self }
+    }
+
+    pub(crate) fn with_durability(self, durability: Arc<Durability>) -> Self {
+        Self { durability, ..self }
     }
 
     pub(crate) fn digests(&self) -> Arc<DigestRounds> {
@@ -114,6 +124,25 @@ impl StateAdapter {
             batch.push((entry, responder));
         }
         Ok((!batch.is_empty()).then_some(batch))
+    }
+
+    /// Waits for disk space, because an error would stop the replica and restart its node.
+    async fn install_when_it_fits(&self, file: &ReceivedFile) -> Result<AppliedState, StateError> {
+        loop {
+            let began = runtime::now();
+            let error = match self.state.install_snapshot(file.0.clone()).await {
+                Err(error @ StateError::DiskFull(_)) => error,
+                installed => return installed.inspect(|_| self.durability.resume()),
+            };
+            tracing::warn!(%error, "a snapshot is waiting for disk space");
+            // Each attempt takes what is free, so it must be rare.
+            let retry = runtime::now() + INSTALL_RETRY_MIN.max(10 * runtime::elapsed(began));
+            while runtime::now() < retry {
+                if !self.durability.wait_for_room().await {
+                    return Err(error);
+                }
+            }
+        }
     }
 
     fn apply_timer(&self) -> Option<IoTimer> {
@@ -265,7 +294,7 @@ impl RaftStateMachine<TypeConfig> for StateAdapter {
         snapshot: SnapshotData,
     ) -> io::Result<()> {
         let installed = match snapshot {
-            SnapshotData::Received(file) => self.state.install_snapshot(file.0.clone()).await?,
+            SnapshotData::Received(file) => self.install_when_it_fits(&file).await?,
             SnapshotData::Local(source) => {
                 let file = file_covering(&*source, meta.last_log_id).await?;
                 let copy = ReceivedFile(self.state.incoming_path());

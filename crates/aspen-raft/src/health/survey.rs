@@ -90,7 +90,12 @@ pub(crate) async fn ask_within(
         let call = replica.transport.call(node, Lane::Consensus, request.clone(), timeout);
         async move {
             match call.await {
-                Ok(answer) => Some((node, message::decode(&answer).ok())),
+                Ok(answer) => {
+                    let condition: Option<Condition> = message::decode(&answer).ok();
+                    let is_full = condition.as_ref().is_some_and(|it| it.is_disk_full);
+                    replica.vitals.space.note_peer(node, is_full);
+                    Some((node, condition))
+                }
                 Err(TransportError::Rejected { .. }) => Some((node, None)),
                 Err(_) => None,
             }

@@ -10,6 +10,8 @@ use aspen_core::request::health::Ailment;
 use aspen_core::runtime::{self, Instant};
 use parking_lot::Mutex;
 
+use super::disk_space::SpaceReports;
+
 use crate::options::RaftOptions;
 
 /// A sync or a wake-up that takes this long is slow.
@@ -47,6 +49,7 @@ pub(crate) struct Vitals {
     /// slow for this long.
     pub(crate) stall_time: Duration,
     pub(crate) is_disk_full: AtomicBool,
+    pub(crate) space: SpaceReports,
     timings: Mutex<Timings>,
 }
 
@@ -79,8 +82,8 @@ pub(crate) struct IoTimer {
 
 impl Vitals {
     pub(crate) fn new(options: &RaftOptions) -> Arc<Self> {
-        let (is_disk_full, timings) = Default::default();
-        Arc::new(Self { stall_time: options.stall_time(), is_disk_full, timings })
+        let (is_disk_full, space, timings) = Default::default();
+        Arc::new(Self { stall_time: options.stall_time(), is_disk_full, space, timings })
     }
 
     pub(crate) fn begin(self: &Arc<Self>, io: Io, group: GroupId) -> IoTimer {

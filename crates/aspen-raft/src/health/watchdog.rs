@@ -47,6 +47,7 @@ pub(crate) async fn run(host: Weak<RaftHost>, timer: SharedTimer, interval: Dura
             continue;
         }
         replicas.first().inspect(|replica| sample_slow_disk(replica));
+        super::disk_space::report_if_full(&replicas);
         let stalled = replicas.iter().filter(|replica| replica.check_storage().is_err());
         stalled.for_each(|replica| replica.standing.stalled.notify_waiters());
         let led = replicas.into_iter().filter(|replica| replica.raft.is_leader());

@@ -70,8 +70,8 @@ pub(crate) struct DigestRounds(Mutex<Rounds>);
 
 struct Rounds {
     current: Option<Round>,
-    /// When the replica was opened or last completed a digest, in Unix milliseconds.
-    digested_ms: u64,
+    /// When this process last completed a digest, in Unix milliseconds.
+    digested_ms: Option<u64>,
 }
 
 struct Round {
@@ -85,7 +85,7 @@ struct Round {
 
 impl Default for DigestRounds {
     fn default() -> Self {
-        Self(Mutex::new(Rounds { current: None, digested_ms: runtime::unix_time_ms() }))
+        Self(Mutex::new(Rounds { current: None, digested_ms: None }))
     }
 }
 
@@ -126,7 +126,7 @@ impl DigestRounds {
         progress.unwrap_or_else(|| DigestProgress::Failed(lost.to_owned()))
     }
 
-    pub(crate) fn digested_ms(&self) -> u64 {
+    pub(crate) fn digested_ms(&self) -> Option<u64> {
         self.0.lock().digested_ms
     }
 
@@ -155,6 +155,9 @@ impl DigestRounds {
     /// Starts the digest. Nothing may be applied until this returns.
     pub(crate) async fn start(self: &Arc<Self>, id: u64, state: &dyn StateMachine) {
         let index = state.applied().position.map_or(LogIndex::new(0), |position| position.index);
+        // At the start, or each short-lived process would repeat a comparison that outlasts it.
+        state.upkeep().inspect(|upkeep| upkeep.note_verified());
+        state.save_upkeep();
         let scan = state.begin_digest().await;
         let copy = state.unconfirmed_copy();
         self.with_round(id, |round| (round.progress, round.copy) = (DigestProgress::Running, copy));
@@ -166,7 +169,7 @@ impl DigestRounds {
             };
             let Some(rounds) = rounds.upgrade() else { return };
             if matches!(progress, DigestProgress::Done { .. }) {
-                rounds.0.lock().digested_ms = runtime::unix_time_ms();
+                rounds.0.lock().digested_ms = Some(runtime::unix_time_ms());
             }
             rounds.with_round(id, |round| round.progress = progress);
         });

@@ -119,7 +119,8 @@ fn build(replica: &Arc<Replica>, least: LogIndex) -> Result<(), String> {
 }
 
 /// Removes the snapshot file once nobody has needed it for a while. To be called periodically.
-pub(crate) async fn remove_unused(replica: &Replica) {
+/// The first call removes what an earlier process has left, since this one may be as short.
+pub(crate) async fn remove_unused(replica: &Replica, is_first: bool) {
     let Ok(Some(file)) = replica.state.latest_snapshot().await else { return };
     let is_sent = replica.retained_log.covered_by_all(&replica.metrics()).is_some();
     let (now, index) = (runtime::now(), index_of(&file));
@@ -128,7 +129,7 @@ pub(crate) async fn remove_unused(replica: &Replica) {
         unused.take_if(|(known, _)| is_sent || *known != index);
         unused.get_or_insert((index, now)).1
     };
-    if now.saturating_duration_since(since) >= UNUSED_KEPT
+    if ((is_first && !is_sent) || now.saturating_duration_since(since) >= UNUSED_KEPT)
         && let Err(error) = replica.state.remove_snapshots().await
     {
         tracing::warn!(group = %replica.group, %error, "failed to remove an unused snapshot");

@@ -154,7 +154,7 @@ async fn step(keeper: &LeaseKeeper, leader: LeaderId) {
     if next.flatten() != Some(Duration::ZERO) {
         return wait(keeper, next.flatten()).await;
     }
-    if !may_expire(&keeper.replica).await {
+    if !keeper.replica.vitals.space.has_room_for_expiry() || !may_expire(&keeper.replica).await {
         return runtime::sleep(TRY_AGAIN).await;
     }
     let now = now.min(keeper.now());

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use aspen_core::{GroupId, PeerRejection, runtime};
-use aspen_storage::own_files::create_file;
+use aspen_storage::own_files::{create_file, require_room_for_copy};
 use aspen_storage::state::SnapshotReader;
 use aspen_storage::{StateError, start_writeback};
 
@@ -17,6 +17,9 @@ use crate::peers::message_checks::{KnownCommit, check_snapshot};
 /// How long a snapshot file may be. At the speed of a fast disk a longer one takes most of an hour,
 /// and no group should have grown so large without being split.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 40;
+
+/// A snapshot of this size is accepted however little disk space is left.
+const SMALL_SNAPSHOT_BYTES: u64 = 64 * 1024;
 
 /// The one transfer that a group may have under way. A new one replaces it: leaders send one at a
 /// time, so the older one was interrupted.
@@ -56,7 +59,17 @@ impl SnapshotReceiver {
         *incoming = None;
         let path = ReceivedFile(path);
         let target = path.0.clone();
-        let file = runtime::spawn_blocking(move || create_file(&target)).await;
+        // The state that is loaded from it takes at least as much again.
+        let needed = begin.len_bytes.saturating_sub(SMALL_SNAPSHOT_BYTES) * 2;
+        let create = move || {
+            let file = create_file(&target)?;
+            if needed > 0 {
+                require_room_for_copy(&target, needed).map(|()| file)
+            } else {
+                Ok(file)
+            }
+        };
+        let file = runtime::spawn_blocking(create).await;
         *incoming = Some(IncomingSnapshot {
             transfer: begin.transfer,
             vote,

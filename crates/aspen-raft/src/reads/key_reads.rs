@@ -2,17 +2,26 @@
 
 use std::time::Duration;
 
-use aspen_core::{Access, Consistency, Key, ReadError, Revision};
+use aspen_core::memory::RequestMemory;
+use aspen_core::{
+    Access, Consistency, KEY_BYTES_MAX, Key, KeyValue, READ_BYTES_MAX, ReadError, ReadReply,
+    Revision, VALUE_BYTES_MAX,
+};
 use aspen_storage::StateError;
 use futures_util::future::join_all;
 
 use super::lock_wait::{clean_now, respects_locks, wait_until_clean};
-use super::read_rounds::{Keys, ReadResults};
 use crate::replica::Replica;
 
 /// How long a read of keys waits for locks at the leader, which is the first to release them. It
 /// holds up the other responses of its batch.
 const KEYS_PATIENCE: Duration = Duration::from_millis(10);
+
+/// The size of the largest entry.
+pub(super) const ENTRY_BYTES: usize = KEY_BYTES_MAX + VALUE_BYTES_MAX;
+
+type Keys = Vec<Key>;
+pub(crate) type ReadResults = Vec<Result<ReadReply, ReadError>>;
 
 /// The revision to read, or `None` for the newest.
 type ReadRevision = Result<Option<Revision>, ReadError>;
@@ -63,16 +72,49 @@ pub(super) async fn read(replica: &Replica, requests: Vec<(Keys, Consistency)>) 
         revision.map(|at| batch.push((keys, at))).map(|()| consistency)
     });
     let checked: Vec<_> = checked.collect();
-    let mut replies = replica.timed_read(replica.state.read(batch)).await.into_iter();
+    let mut replies = read_state(replica, batch).await.into_iter();
     let results = checked.into_iter().map(|checked| {
         let consistency = checked?;
         let reply = replies.next().ok_or_else(|| ReadError::Bug("a read has no result".into()))?;
         reply.map_err(|error| match error {
-            StateError::Compacted { .. } if past(consistency).is_none() => compacted_meanwhile(),
-            other => other.into(),
+            ReadError::Compacted { .. } if past(consistency).is_none() => compacted_meanwhile(),
+            other => other,
         })
     });
     results.collect()
+}
+
+/// For a remote client, large values are read a few at a time, while there is memory for them.
+async fn read_state(replica: &Replica, batch: Vec<(Keys, Option<Revision>)>) -> ReadResults {
+    let convert = |reply: Result<ReadReply, StateError>| reply.map_err(ReadError::from);
+    let Some(memory) = RequestMemory::current() else {
+        return replica
+            .timed_read(replica.state.read(batch))
+            .await
+            .into_iter()
+            .map(convert)
+            .collect();
+    };
+    let mut results = Vec::with_capacity(batch.len());
+    while let rest @ [_, ..] = &batch[results.len()..] {
+        let keys: usize = rest.iter().map(|(keys, _)| keys.len()).sum();
+        let bytes_max = keys.saturating_mul(ENTRY_BYTES).min(2 * READ_BYTES_MAX);
+        let read = || replica.timed_read(replica.state.read_first(rest));
+        let bytes_of = |replies: &Vec<Result<ReadReply, _>>| {
+            replies.iter().flatten().flat_map(|it| &it.values).flatten().map(bytes_of).sum()
+        };
+        match memory.respond(bytes_max, read, bytes_of).await {
+            Ok(replies) if replies.is_empty() => break,
+            Ok(replies) => results.extend(replies.into_iter().take(rest.len()).map(convert)),
+            Err(error) => results.resize(batch.len(), Err(error.into())),
+        }
+    }
+    results
+}
+
+/// Returns the memory that an entry takes in a response.
+pub(super) fn bytes_of(entry: &KeyValue) -> usize {
+    entry.len_bytes() + size_of::<KeyValue>()
 }
 
 async fn wait_for_locked(

@@ -7,19 +7,20 @@
 
 use std::sync::Arc;
 
+use aspen_core::memory::RequestMemory;
 use aspen_core::trace::{Stage, Timeline};
 use aspen_core::{
     Access, Consistency, KeyRange, PartsReply, PartsRequest, Projection, ReadConflict, ReadError,
-    ReadReply, ReadRequest, Rejection, Revision, ScanPage, ScanRequest, SqlError, SqlReply,
-    SqlRequest, Validation, runtime,
+    ReadReply, ReadRequest, Rejection, Revision, SCAN_BYTES_MAX, ScanPage, ScanRequest, SqlError,
+    SqlReply, SqlRequest, Validation, runtime,
 };
 use aspen_storage::ShardedSql;
 
 use super::{parts, sole_member};
-use crate::reads::key_reads::{self, compacted_meanwhile, past};
+use crate::reads::key_reads::{self, ReadResults, compacted_meanwhile, past};
 use crate::reads::lagging::{NEWEST_LAG_MAX, REVISION_LAG_MAX, unless_lagging};
 use crate::reads::lock_wait::{clean_range, respects_locks, wait_for_earlier_locks};
-use crate::reads::read_rounds::{ReadResults, ReadRounds};
+use crate::reads::read_rounds::ReadRounds;
 use crate::replica::Replica;
 
 /// How many clean revisions a scan tries if each is compacted while it runs.
@@ -40,23 +41,6 @@ impl Reader {
         Self { replica, linearizable, lease, sql: ShardedSql::default() }
     }
 
-    /// Reads; the same order, one result per request.
-    pub(crate) async fn read(&self, requests: Vec<ReadRequest>) -> ReadResults {
-        let plain = |request: &ReadRequest| {
-            request.consistency == Consistency::Linearizable && request.validate().is_ok()
-        };
-        // Reads after a round wait for locks.
-        let needs_round = self.replica.state.prepared_transactions() > 0
-            || !sole_member::is_current(&self.replica);
-        if needs_round && !requests.is_empty() && requests.iter().all(plain) {
-            let count = requests.len();
-            let keys = requests.into_iter().map(|request| request.keys).collect();
-            let read = unless_lagging(&self.replica, NEWEST_LAG_MAX, self.linearizable.read(keys));
-            return read.await.unwrap_or_else(|error| vec![Err(error); count]);
-        }
-        self.read_mixed(requests).await
-    }
-
     /// Reads at once, if that needs no round and no I/O, and succeeds.
     pub(crate) fn read_now(&self, request: &ReadRequest) -> Option<ReadReply> {
         let (replica, consistency) = (&*self.replica, request.consistency);
@@ -72,8 +56,8 @@ impl Reader {
         replica.state.read_in_memory(&request.keys, at)
     }
 
-    /// Reads of mixed consistencies: each waits for the round that it needs.
-    async fn read_mixed(&self, requests: Vec<ReadRequest>) -> ReadResults {
+    /// Returns one result per request, in order. Each waits for the round that it needs.
+    pub(crate) async fn read(&self, requests: Vec<ReadRequest>) -> ReadResults {
         if let Err(error) = self.replica.check_storage() {
             return vec![Err(error); requests.len()];
         }
@@ -123,8 +107,17 @@ impl Reader {
     ) -> Result<ScanPage, ReadError> {
         // A count takes as long as its range is large, so it is not timed.
         let is_count = request.projection == Projection::CountOnly;
-        let page = self.replica.state.scan(request, at);
-        Ok(if is_count { page.await } else { self.replica.timed_read(page).await }?)
+        let (replica, state) = (&self.replica, &self.replica.state);
+        let Some(memory) = RequestMemory::current().filter(|_| !is_count) else {
+            let page = state.scan(request, at);
+            return Ok(if is_count { page.await } else { replica.timed_read(page).await }?);
+        };
+        let bytes_max = request.bytes_max.min(SCAN_BYTES_MAX) + key_reads::ENTRY_BYTES;
+        let read = || replica.timed_read(state.scan(request.clone(), at));
+        let bytes_of = |page: &Result<ScanPage, _>| {
+            page.iter().flat_map(|page| &page.entries).map(key_reads::bytes_of).sum()
+        };
+        Ok(memory.respond(bytes_max, read, bytes_of).await??)
     }
 
     /// Answers SQL.

@@ -1,17 +1,16 @@
 //! Background maintenance of a group: log length, history, and unfinished changes of voters.
 
-use std::collections::VecDeque;
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aspen_core::runtime::{self, Instant};
-use aspen_core::{Command, GroupId, Proposal, Revision};
+use aspen_core::{Command, GroupId, Proposal, Revision, runtime};
 
 use crate::group::Group;
 use crate::integrity::snapshot_files;
 use crate::membership::unfinished_change::ChangeFinisher;
 use crate::peers::shared_timer::SharedTimer;
+use crate::replica::Replica;
 use crate::upkeep::purge::{keep_log_short, shorten_log};
 
 /// How often the log's length is checked. That reads only memory when there is nothing to do.
@@ -25,12 +24,19 @@ const SAMPLE: Duration = Duration::from_secs(10);
 /// once a second, so a position is already a little old when it is handed out.
 const GRACE: Duration = Duration::from_secs(3);
 
+/// How often the upkeep record is stored, after the first ticks.
+const SAVE_TICKS: u64 = 16;
+
+/// The first tick is early, for processes that live for less than a tick.
+const FIRST_TICK: Duration = Duration::from_millis(100);
+
 /// Runs until the group is dropped or stopping.
 pub(crate) async fn run(group: Weak<Group>, timer: SharedTimer) {
     let mut history = HistoryCompactor::default();
     let mut finisher = ChangeFinisher::default();
-    loop {
-        runtime::sleep_until(timer.next_tick(TICK)).await;
+    let mut next_tick = runtime::now() + FIRST_TICK;
+    for ticks in 0.. {
+        runtime::sleep_until(next_tick).await;
         let Some(group) = group.upgrade() else { return };
         if group.replica.is_stopping() {
             return;
@@ -43,52 +49,44 @@ pub(crate) async fn run(group: Weak<Group>, timer: SharedTimer) {
         if let Err(error) = shortened {
             tracing::warn!(group = %group.id(), %error, "failed to purge the log");
         }
-        snapshot_files::remove_unused(&group.replica).await;
+        snapshot_files::remove_unused(&group.replica, ticks == 0).await;
         // etcd's clients expect history to stay until they compact it.
         if group.id() != GroupId::ETCD {
             history.tick(&group).await;
         }
+        save_upkeep_if_due(&group.replica, ticks);
         finisher.tick(&group.replica).await;
+        next_tick = timer.next_tick(TICK);
     }
 }
 
-/// Samples of the current revision by time, from which history is compacted by its age. Every
-/// replica takes them; the leader compacts.
+/// Stores the upkeep record while revisions age. A process that is killed loses at most half of its
+/// time.
+fn save_upkeep_if_due(replica: &Replica, ticks: u64) {
+    let is_due = ticks.is_power_of_two() || ticks % SAVE_TICKS == SAVE_TICKS - 1;
+    if is_due && replica.upkeep().has_samples_above(replica.state.horizon()) {
+        replica.state.save_upkeep();
+    }
+}
+
+/// Compacts history by its age. Every replica samples the revisions; the leader compacts.
 #[derive(Default)]
 struct HistoryCompactor {
-    samples: VecDeque<(Instant, Revision)>,
     compacted: Revision,
 }
 
 impl HistoryCompactor {
     async fn tick(&mut self, group: &Group) {
-        let now = runtime::now();
-        let history = Duration::from_millis(group.replica.options.history_ms);
-        let interval = SAMPLE.min(history / 4);
-        if self.samples.back().is_none_or(|(at, _)| now.duration_since(*at) >= interval) {
-            self.samples.push_back((now, group.replica.state.revision()));
-        }
-        let age = history + GRACE.min(history);
-        if let Some(horizon) = self.take_older_than(now, age) {
+        let Replica { state, options, .. } = &*group.replica;
+        let history = Duration::from_millis(options.history_ms);
+        let (interval, age) = (SAMPLE.min(history / 4), history + GRACE.min(history));
+        let horizon = group.replica.upkeep().aged_revision(state.revision(), interval, age);
+        if let Some(horizon) = horizon.filter(|it| *it > self.compacted.max(state.horizon())) {
             self.compact(group, horizon).await;
         }
     }
 
-    /// Forgets samples that have reached the age; the newest of them is the horizon.
-    fn take_older_than(&mut self, now: Instant, age: Duration) -> Option<Revision> {
-        let mut horizon = None;
-        while let Some((at, revision)) = self.samples.front() {
-            if now.duration_since(*at) < age {
-                break;
-            }
-            horizon = Some(*revision);
-            self.samples.pop_front();
-        }
-        horizon.filter(|horizon| *horizon > self.compacted)
-    }
-
     async fn compact(&mut self, group: &Group, horizon: Revision) {
-        // The next sample makes up for one that is passed over.
         if !group.replica.is_leader() || group.replica.keeps_history.load(Ordering::Relaxed) {
             return;
         }
@@ -101,15 +99,13 @@ impl HistoryCompactor {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(madsim)))]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    #[cfg(not(madsim))]
     use aspen_core::{Key, Operation, Transaction, Value};
 
     use super::*;
 
-    #[cfg(not(madsim))]
     #[tokio::test]
     async fn history_that_is_held_back_is_compacted_later() {
         let dir = tempfile::tempdir().unwrap();
@@ -128,19 +124,5 @@ mod tests {
         history.tick(&group).await;
         assert_eq!(history.compacted, Revision::new(1));
         host.close_group(group.id()).await;
-    }
-
-    #[test]
-    fn the_horizon_is_the_newest_sample_that_is_old_enough() {
-        let start = runtime::now();
-        let mut history = HistoryCompactor::default();
-        for step in 0..5 {
-            let at = start + SAMPLE * step;
-            history.samples.push_back((at, Revision::new(u64::from(step) * 10)));
-        }
-        let now = start + SAMPLE * 4;
-        assert_eq!(history.take_older_than(now, SAMPLE * 2), Some(Revision::new(20)));
-        assert_eq!(history.samples.len(), 2);
-        assert_eq!(history.take_older_than(now, SAMPLE * 2), None);
     }
 }

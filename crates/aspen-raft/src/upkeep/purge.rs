@@ -37,7 +37,8 @@ pub(crate) enum PurgeError {
 ///
 /// [`RaftOptions::log_bytes_kept`]: crate::options::RaftOptions::log_bytes_kept
 pub(crate) async fn keep_log_short(replica: &Replica) -> Result<(), PurgeError> {
-    let (len_bytes, kept) = (replica.log.state().len_bytes, replica.options.log_bytes_kept);
+    let len_bytes = replica.log.state().len_bytes;
+    let kept = replica.options.log_bytes_kept.min(replica.vitals.space.log_bytes_max() / 8);
     let is_half_full = len_bytes > retained_bytes_max(replica) / 2;
     replica.retained_log.is_half_full.store(is_half_full, Relaxed);
     if len_bytes <= kept || replica.state.is_disputed() {
@@ -77,7 +78,8 @@ fn purge_target(replica: &Replica) -> Option<LogIndex> {
 fn retained_bytes_max(replica: &Replica) -> u64 {
     let has_room = !replica.vitals.is_disk_full.load(Relaxed);
     let state_bytes = if has_room { replica.state.size().used_bytes } else { 0 };
-    replica.options.log_bytes_for_members().max(state_bytes)
+    let wanted = replica.options.log_bytes_for_members().max(state_bytes);
+    wanted.min(replica.vitals.space.log_bytes_max())
 }
 
 fn is_over_limit(replica: &Replica) -> bool {
@@ -95,11 +97,10 @@ fn limit_to_unneeded(replica: &Replica, target: LogIndex) -> Option<LogIndex> {
     if is_over_limit(replica) {
         return Some(target);
     }
-    let Replica { log, state, options, vitals, retained_log, .. } = replica;
+    let Replica { log, state, options, retained_log, .. } = replica;
     // An absent member may never return, and a snapshot of a small state is cheaper than the log.
     let absent_bytes_max = options.log_bytes_for_members().min(state.size().used_bytes);
-    let awaits_absent =
-        log.state().len_bytes <= absent_bytes_max && !vitals.is_disk_full.load(Relaxed);
+    let awaits_absent = log.state().len_bytes <= absent_bytes_max;
     let silence_max = if awaits_absent { ABSENCE_MAX } else { options.election_time_max() };
     let awaited = replica.with_metrics(|metrics| heard(metrics, silence_max));
     let metrics = replica.metrics();

@@ -11,9 +11,9 @@ use aspen_core::request::sql::{SqlPage, SqlStatement};
 use aspen_core::runtime::{self, watch};
 use aspen_core::{Consistency, SqlError};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 
-use super::super::permits::closed;
+use super::super::permits::{QueryPermit, closed};
 use super::super::stop::StopSignal;
 use super::session::{QuerySession, Scope};
 use super::statement::StatementRun;
@@ -21,6 +21,9 @@ use super::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql, require_threads
 
 /// The most paused queries on a node. One more ends the one that has waited longest.
 const SQL_PAUSED_MAX: usize = 32;
+
+/// A node with less memory keeps one paused query for this much of its budget.
+const BUDGET_BYTES_PER_PAUSED: usize = 32 << 20;
 
 /// How long a paused query waits for the request for its next page.
 const PAUSE_TIME: Duration = Duration::from_secs(60);
@@ -48,7 +51,7 @@ type Resume = oneshot::Sender<PageCaller>;
 pub(super) struct PageCaller {
     pub(super) rows_max: u32,
     reply: oneshot::Sender<(Result<SqlPage, SqlError>, Option<Resume>)>,
-    _permit: OwnedSemaphorePermit,
+    _permit: QueryPermit,
 }
 
 impl PageCaller {
@@ -131,7 +134,7 @@ impl ShardedSql {
         wake: impl FnOnce(PageCaller),
     ) -> Result<Option<SqlPage>, SqlError> {
         let rows_max = statement.request.rows_max;
-        let ask = |permit: OwnedSemaphorePermit, _: StopSignal| async move {
+        let ask = |permit: QueryPermit, _: StopSignal| async move {
             let (reply, replied) = oneshot::channel();
             wake(PageCaller { rows_max, reply, _permit: permit });
             Ok(replied.await.ok())
@@ -151,7 +154,8 @@ impl PausedQueries {
     fn insert(&self, query: PausedQuery) {
         let mut queries = self.0.lock();
         queries.retain(|paused| !paused.resume.is_closed());
-        if queries.len() >= SQL_PAUSED_MAX {
+        let fitting = query.signal.0.account().map(|it| it.budget_bytes / BUDGET_BYTES_PER_PAUSED);
+        if queries.len() >= fitting.unwrap_or(SQL_PAUSED_MAX).clamp(2, SQL_PAUSED_MAX) {
             queries.pop_front();
         }
         queries.push_back(query);

@@ -22,9 +22,6 @@ use super::slots::Slot;
 use super::view::LogView;
 use super::{LogError, LogRecord};
 
-/// Free bytes of the medium; `None` when unknown.
-pub(super) type FreeBytes = Box<dyn Fn() -> Option<u64> + Send + Sync>;
-
 /// The shared state. Locks are taken in the order of the fields and held only briefly, except
 /// `database`, which is read-locked during input and output and write-locked to close the file.
 pub(super) struct LogCore {
@@ -39,7 +36,6 @@ pub(super) struct LogCore {
     pub(super) purged_rows: Mutex<PurgedRows>,
     pub(super) owner: Mutex<Option<FileOwner>>,
     pub(super) counters: Counters,
-    pub(super) free_bytes: FreeBytes,
     stopped: OnceLock<String>,
     /// Weak, since the writer ends when the last sender is gone, and the writer holds this.
     waker: OnceLock<WeakSender<Request>>,
@@ -49,12 +45,7 @@ pub(super) struct LogCore {
 
 impl LogCore {
     /// Takes over an opened file.
-    pub(super) fn new(
-        database: Database,
-        recovered: Recovered,
-        options: LogOptions,
-        free_bytes: FreeBytes,
-    ) -> Self {
+    pub(super) fn new(database: Database, recovered: Recovered, options: LogOptions) -> Self {
         let group = |(id, view)| (id, Group::new(id, view));
         Self {
             options,
@@ -66,7 +57,6 @@ impl LogCore {
             purged_rows: Mutex::new(recovered.purged_rows),
             owner: Mutex::new(recovered.owner),
             counters: Counters::default(),
-            free_bytes,
             stopped: OnceLock::new(),
             waker: OnceLock::new(),
             awake: AtomicBool::new(false),

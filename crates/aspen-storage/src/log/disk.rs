@@ -47,6 +47,12 @@ pub trait LogDisk: Send + Sync + 'static {
     fn free_bytes(&self) -> Option<u64> {
         None
     }
+
+    /// Returns the bytes that writes can still use once none are free.
+    #[doc(hidden)]
+    fn reserved_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// The part of a disk behind the journal, as redb's storage backend.

@@ -4,13 +4,14 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use redb::StorageBackend;
 
 use super::journal::Journal;
+use super::reserve::Reserve;
 use super::{LogDisk, LogError};
-use crate::own_files::{absolute, reserve_standard_streams};
+use crate::own_files::{absolute, free_bytes, reserve_standard_streams};
 use crate::sync_mark::{SyncMark, copy_in_parts};
 
 /// The first bytes of redb's files. The log of an earlier version is such a file, without a
@@ -22,6 +23,7 @@ pub(super) struct FileDisk {
     file: File,
     directory: PathBuf,
     mark: SyncMark,
+    reserve: OnceLock<Reserve>,
 }
 
 impl FileDisk {
@@ -36,12 +38,10 @@ impl FileDisk {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
             _ => {}
         }
-        let is_new = !path.exists();
         let disk = Self::locked(path)?;
         let directory = &disk.directory;
-        if is_new {
-            File::open(directory).and_then(|directory| directory.sync_all())?;
-        }
+        // Also for an existing file, because the sync after its creation may have failed.
+        File::open(directory).and_then(|directory| directory.sync_all())?;
         let mut magic = REDB_MAGIC;
         let is_redb_file = disk.read(0, &mut magic).is_ok() && magic == REDB_MAGIC;
         if !is_redb_file {
@@ -58,6 +58,14 @@ impl FileDisk {
         Ok(upgraded)
     }
 
+    /// Holds `bytes` of disk space in a file beside the log's, if the disk allows that.
+    pub(super) fn keep_reserve(&self, log: &Path, bytes: u64) {
+        match Reserve::open(&log.with_extension("reserve"), bytes) {
+            Ok(reserve) => drop(self.reserve.set(reserve)),
+            Err(error) => tracing::warn!(%error, "failed to reserve disk space for the log"),
+        }
+    }
+
     fn locked(path: &Path) -> Result<Self, LogError> {
         reserve_standard_streams();
         let mut options = OpenOptions::new();
@@ -69,7 +77,7 @@ impl FileDisk {
         }
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let directory = directory.unwrap_or(Path::new(".")).to_owned();
-        Ok(Self { file, directory, mark: SyncMark::at(path) })
+        Ok(Self { file, directory, mark: SyncMark::at(path), reserve: OnceLock::new() })
     }
 
     fn copy_to(&self, to: &impl StorageBackend) -> io::Result<()> {
@@ -95,7 +103,16 @@ impl LogDisk for FileDisk {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(data, offset)
+        loop {
+            match self.file.write_all_at(data, offset) {
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+                    ) && self.reserve.get().is_some_and(Reserve::release) => {}
+                written => return written,
+            }
+        }
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -115,7 +132,12 @@ impl LogDisk for FileDisk {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        let stat = rustix::fs::statvfs(&self.directory).ok()?;
-        Some(stat.f_bavail.saturating_mul(stat.f_frsize))
+        let free = free_bytes(&self.directory)?;
+        self.reserve.get().inspect(|reserve| reserve.refill(free));
+        Some(free)
+    }
+
+    fn reserved_bytes(&self) -> u64 {
+        self.reserve.get().map_or(0, Reserve::held_bytes)
     }
 }

@@ -54,6 +54,10 @@ impl Journal {
         Ok(Self { disk, header, is_sealed, pass: 0, records: 0, blocks: 0 })
     }
 
+    pub(super) fn disk(&self) -> &dyn LogDisk {
+        &*self.disk
+    }
+
     /// redb's file, which follows the journal.
     pub(super) fn redb_region(&self) -> RedbRegion {
         RedbRegion { disk: Arc::clone(&self.disk), start: self.header.data_start() }
@@ -109,6 +113,10 @@ impl Journal {
     /// Begins a pass. The records of earlier ones are not needed any more, and are overwritten.
     pub(super) fn begin(&mut self, pass: u64) {
         (self.pass, self.records, self.blocks) = (pass, 0, 0);
+    }
+
+    pub(super) fn used_bytes(&self) -> u64 {
+        (self.blocks * BLOCK_BYTES) as u64
     }
 
     /// Whether a record with such a body fits.

@@ -8,7 +8,7 @@ use aspen_core::{ClusterId, DurationCounts, GroupId, NodeId, runtime};
 use redb::{Builder, Database, ReadableDatabase, StorageBackend};
 use tokio::sync::mpsc::Sender;
 
-use super::core::{FreeBytes, LogCore, closed};
+use super::core::{LogCore, closed};
 use super::error::guarded;
 use super::file_disk::FileDisk;
 use super::group::{RedbGroupLog, ask};
@@ -34,7 +34,7 @@ use crate::sync_mark::copy_in_parts;
 /// nearly full is noticed before an append touches the file; such a [`LogError::DiskFull`] changes
 /// nothing and the append may be retried. Reads go on.
 ///
-/// The file never shrinks; purged space is used again.
+/// Purged space is used again. It is returned to the file system only when that is short of space.
 pub struct RedbLogStore {
     core: Arc<LogCore>,
     sender: Sender<Request>,
@@ -61,6 +61,24 @@ impl RedbLogStore {
         disk.and_then(|disk| Self::open_on(disk, options)).map_err(|error| error.at(path))
     }
 
+    /// Opens a node's log, which may use nearly all of the disk because the node refuses writes
+    /// earlier. It holds room for a checkpoint of its journal in a second file.
+    ///
+    /// # Errors
+    /// As [`RedbLogStore::open`].
+    #[doc(hidden)]
+    pub fn open_with_reserve(path: &Path) -> Result<Arc<Self>, LogError> {
+        let journal_bytes = LogOptions::default().journal_bytes;
+        // redb rounds rows up to a power of two.
+        let checkpoint_bytes = 2 * journal_bytes as u64;
+        let options = LogOptions { disk_reserve_bytes: checkpoint_bytes, ..LogOptions::default() };
+        let opened = FileDisk::open(path, journal_bytes).and_then(|disk| {
+            disk.keep_reserve(path, checkpoint_bytes + journal_bytes as u64);
+            Self::open_on(disk, options)
+        });
+        opened.map_err(|error| error.at(path))
+    }
+
     /// Opens or creates the log on a disk that is not a file.
     ///
     /// # Errors
@@ -80,14 +98,13 @@ impl RedbLogStore {
             false => file.set_len(0).map_err(std::io::Error::from)?,
         }
         let database = guarded(|| Ok(builder(&options).create_with_backend(file)?))?;
-        Self::start(database, journal, options, Box::new(move || disk.free_bytes()))
+        Self::start(database, journal, options)
     }
 
     fn start(
         database: Database,
         mut journal: Journal,
         options: LogOptions,
-        free_bytes: FreeBytes,
     ) -> Result<Arc<Self>, LogError> {
         let (queue_max, batch_max) = (options.queue_max, options.batch_max);
         let recovered = guarded(|| {
@@ -96,7 +113,7 @@ impl RedbLogStore {
             recover(&database.begin_read()?)
         })?;
         let next_sequence = recovered.next_sequence;
-        let core = Arc::new(LogCore::new(database, recovered, options, free_bytes));
+        let core = Arc::new(LogCore::new(database, recovered, options));
         let mut writer = Writer::new(Arc::clone(&core), journal, next_sequence);
         let step = move |requests: &mut Vec<Request>| writer.step(requests);
         let sender = runtime::spawn_worker("aspen-log", queue_max, batch_max, step)

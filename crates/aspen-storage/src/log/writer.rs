@@ -14,22 +14,33 @@ use super::pending::{self, Pending};
 use super::plan::Plan;
 use super::request::{Group, Request, Responder, Write};
 
+/// Appends up to this size, such as the first entry of a term, may use the disk's reserve.
+const HOUSEKEEPING_BYTES: u64 = 4 * 1024;
+
+/// What those appends leave of the reserve, beyond the checkpoint of the journal.
+const RESERVE_BYTES_MIN: u64 = 256 * 1024;
+
+/// The file is not compacted with more entries than this, because writes wait meanwhile.
+const COMPACTED_BYTES_MAX: u64 = 32 << 20;
+
 /// The writer's own state; it runs on a worker of its own.
 pub(super) struct Writer {
     core: Arc<LogCore>,
     journal: Journal,
     next_sequence: u64,
+    /// The length of the file after it was last compacted.
+    compacted_bytes: u64,
 }
 
 impl Writer {
     pub(super) fn new(core: Arc<LogCore>, journal: Journal, next_sequence: u64) -> Self {
-        Self { core, journal, next_sequence }
+        Self { core, journal, next_sequence, compacted_bytes: 0 }
     }
 
     /// Handles all waiting requests. They share one commit unless they hold too many bytes.
     pub(super) fn step(&mut self, requests: &mut Vec<Request>) {
         let idle = requests.iter().all(|request| matches!(request, Request::Wake));
-        let free_bytes = (self.core.free_bytes)();
+        let free_bytes = self.journal.disk().free_bytes();
         let mut plan = Plan::default();
         for request in requests.drain(..) {
             match request {
@@ -74,7 +85,10 @@ impl Writer {
             let bytes: u64 = records.iter().map(|record| record.payload.len() as u64).sum();
             // Twice, since a commit writes new pages before the old ones become free.
             let wanted = self.core.options.disk_reserve_bytes + 2 * (plan.bytes + bytes);
-            if free < wanted {
+            let checkpoint_bytes = 2 * (self.journal.used_bytes() + plan.bytes + bytes);
+            let may_use_reserve = bytes <= HOUSEKEEPING_BYTES
+                && self.journal.disk().reserved_bytes() >= RESERVE_BYTES_MIN + checkpoint_bytes;
+            if free < wanted && !may_use_reserve {
                 return Err(LogError::DiskFull(format!(
                     "{free} bytes are free, but {wanted} are needed; free up disk space, then retry"
                 )));
@@ -139,6 +153,9 @@ impl Writer {
             // However slow the disk is, removal must outpace the appends.
             self.checkpoint(&purged, 2 * entries)?;
         }
+        if !purged.is_empty() && self.core.purged_rows.lock().len() == 0 {
+            self.compact_if_wasteful()?;
+        }
         self.core.counters.count(
             plan.waiters.len(),
             entries,
@@ -178,6 +195,27 @@ impl Writer {
         self.core.purged_rows.lock().note_removed(purged, left);
         self.journal.begin(pass.wrapping_add(1));
         *self.core.pending.write() = Pending::default();
+        Ok(())
+    }
+
+    /// Returns the space of purged entries to a file system that is short of it.
+    fn compact_if_wasteful(&mut self) -> Result<(), LogError> {
+        let disk = self.journal.disk();
+        let (len, free) = (disk.len_bytes()?, disk.free_bytes().unwrap_or(u64::MAX));
+        if len < free / 8 || len <= self.compacted_bytes * 3 / 2 {
+            return Ok(());
+        }
+        let len_of = |id| self.core.group(id).view.lock().state().len_bytes;
+        let used: u64 = self.core.groups().into_iter().map(len_of).sum();
+        let is_wasteful = len > 8 * (used + self.core.options.journal_bytes as u64);
+        // Pages are moved before the old ones become free.
+        if is_wasteful && used <= COMPACTED_BYTES_MAX.min(free / 4) {
+            let mut database = self.core.database.write();
+            let database = database.as_mut().ok_or_else(closed)?;
+            let failed = |error: redb::CompactionError| LogError::Io(error.to_string());
+            guarded(|| database.compact(redb::CompactionMode::Balanced).map_err(failed))?;
+            self.compacted_bytes = disk.len_bytes()?;
+        }
         Ok(())
     }
 

@@ -64,6 +64,8 @@ pub struct LeaseTable {
     changed: BTreeSet<LeaseId>,
     /// The TTLs of those that have ended since the last [`LeaseTable::take_ended`].
     ended: Vec<(LeaseId, u64)>,
+    /// Set only while a command that may use the reserve is applied.
+    pub(crate) is_reserve_open: bool,
 }
 
 /// Changes that were not taken yet are no part of the state.

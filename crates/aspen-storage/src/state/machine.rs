@@ -282,6 +282,35 @@ pub trait StateMachine: Send + Sync + 'static {
     /// reached, from memory.
     fn flushed(&self) -> AppliedState;
 
+    /// Like [`StateMachine::read`], but may stop after any request once it has read a few MiB.
+    #[doc(hidden)]
+    async fn read_first(
+        &self,
+        requests: &[(Vec<Key>, Option<Revision>)],
+    ) -> Vec<Result<ReadReply, StateError>> {
+        self.read(requests.to_vec()).await
+    }
+
+    /// Returns, from memory, at most how much more disk space the applied entries will take.
+    #[doc(hidden)]
+    fn owed_bytes(&self) -> u64 {
+        0
+    }
+
+    /// Writes what is [owed](StateMachine::owed_bytes) to its final place, as far as it can.
+    #[doc(hidden)]
+    async fn settle(&self) {}
+
+    /// Returns the record of periodic jobs, if it outlasts the process.
+    #[doc(hidden)]
+    fn upkeep(&self) -> Option<&aspen_core::upkeep::UpkeepRecord> {
+        None
+    }
+
+    /// Stores [`StateMachine::upkeep`] for the next process, as closing does.
+    #[doc(hidden)]
+    fn save_upkeep(&self) {}
+
     /// Builds a snapshot file of the state, without stopping writers.
     async fn build_snapshot(&self) -> Result<SnapshotFile, StateError>;
 

@@ -52,8 +52,8 @@ use aspen_sql::local::QueryPermits;
 use tokio::sync::{mpsc, oneshot};
 
 pub use body::format::{Checksums, STATE_FORMAT, StateFormat};
-pub use body::integrity::{check_dir, check_state, is_disputed};
-pub use body::stored_position::{StoredPosition, stored_position, stored_revision};
+pub use body::integrity::{check_dir, check_state, clear_passed_damage, is_disputed};
+pub use body::stored_position::{StoredPosition, index_in_files, stored_position, stored_revision};
 pub use digest::{DigestScan, StateDigest};
 pub use head::limits::MemoryLimits;
 pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions};

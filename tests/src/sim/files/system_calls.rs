@@ -1,4 +1,4 @@
-//! The system calls that change files, as SQLite and the standard library find them.
+//! The system calls that read and change files, as SQLite and the standard library find them.
 //!
 //! A symbol of the program goes before the C library's of the same name, which is also how madsim
 //! takes the clock over. Threads without declared directories pass straight through.
@@ -46,6 +46,19 @@ impl Files {
             return Power::Off;
         }
         if self.fails_now(&directory) { Power::Fails } else { Power::On }
+    }
+
+    fn declared(&self, key: FileKey) -> Option<&Directory> {
+        self.directories.get(self.tracked.get(&key)?.directory.as_ref()?)
+    }
+
+    /// Returns whether a file may reach a length.
+    fn has_room(&self, key: FileKey, len: u64) -> bool {
+        let Some(volume) = self.declared(key).and_then(|it| it.volume.as_ref()) else {
+            return true;
+        };
+        let file = self.tracked.get(&key).and_then(|file| file.path.metadata().ok());
+        volume.admits(len.saturating_sub(file.map_or(0, |file| file.len())))
     }
 
     /// Counts a sync; answers whether it fails.
@@ -96,8 +109,12 @@ fn read_anew(fd: c_int, offset: u64, bytes: &mut [u8]) -> usize {
 }
 
 fn io_error() -> c_int {
+    fail_with(libc::EIO)
+}
+
+fn fail_with(error: c_int) -> c_int {
     // SAFETY: the C library answers the address of this thread's error number.
-    unsafe { *libc::__errno_location() = libc::EIO };
+    unsafe { *libc::__errno_location() = error };
     -1
 }
 
@@ -115,6 +132,9 @@ fn write_at(fd: c_int, offset: u64, len: size_t, write: impl Fn() -> ssize_t) ->
         let power = files.power(key);
         if power == Power::Off {
             return io_error() as ssize_t;
+        }
+        if !files.has_room(key, offset + len as u64) {
+            return fail_with(libc::ENOSPC) as ssize_t;
         }
         files.file(key).before_write(offset, len as u64, |at, len| read_at(fd, at, len));
         let written = write();
@@ -237,4 +257,29 @@ unsafe extern "C" fn ftruncate(fd: c_int, len: off_t) -> c_int {
 #[unsafe(no_mangle)]
 unsafe extern "C" fn ftruncate64(fd: c_int, len: off_t) -> c_int {
     truncate(fd, len)
+}
+
+/// # Safety
+/// As the C library's function of this name.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn pread(fd: c_int, bytes: *mut c_void, len: size_t, offset: off_t) -> ssize_t {
+    let is_unreadable = |directory: &Directory| directory.is_unreadable;
+    let has_any = |files: &Files| files.directories.values().any(is_unreadable);
+    let may_fail =
+        FILES.try_with(|files| files.try_borrow().is_ok_and(|it| it.iter().any(has_any)));
+    if may_fail == Ok(true)
+        && on_file(fd, |files, key| files.declared(key).is_some_and(is_unreadable)) == Some(true)
+    {
+        return io_error() as ssize_t;
+    }
+    // SAFETY: the caller's arguments are passed on as they are.
+    unsafe { libc::syscall(libc::SYS_pread64, fd, bytes, len, offset) as ssize_t }
+}
+
+/// # Safety
+/// As the C library's function of this name.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn pread64(fd: c_int, bytes: *mut c_void, len: size_t, offset: off_t) -> ssize_t {
+    // SAFETY: the same function on this platform.
+    unsafe { pread(fd, bytes, len, offset) }
 }

@@ -2,7 +2,7 @@
 
 use aspen_client::ClientOptions;
 use aspen_raft::RaftOptions;
-use aspen_storage::LogOptions;
+use aspen_storage::{LogOptions, StateOptions};
 use serde::{Deserialize, Serialize};
 
 use super::sickness::Sickness;
@@ -24,6 +24,10 @@ pub(crate) enum Trial {
     ShardDown { shard: u16, sickness: Sickness },
     /// Every disk takes this long, and the leaders must stay.
     SlowDisks { ms: u64 },
+    /// The nodes' own data fills their disks.
+    DisksFill,
+    /// No state can be read for a moment.
+    ReadsFail,
     /// Clients offer ten times what the cluster serves.
     Overload,
     /// Every link carries `rate` bytes per second, and a follower may miss a large write.
@@ -41,6 +45,10 @@ impl Setup {
             ..self.with_sound_majority()
         };
         let trial = match random.below(16) {
+            _ if setup.seed % 8 == 5 => {
+                setup = setup.with_small_files();
+                if setup.seed % 16 == 5 { Trial::DisksFill } else { Trial::ReadsFail }
+            }
             _ if setup.seed % 8 == 7 => {
                 (setup.nodes, setup.shards, setup.replication) = (5, 6, 3);
                 // Shard 0 is the likeliest to have a special role.
@@ -96,6 +104,23 @@ impl Setup {
         let trial =
             Trial::SlowLinks { rate: 60_000 + random.below(80_000), has_outage: random.one_in(2) };
         Self { nodes: 3, shards: 1, run_ms: 0, trial: Some(trial), ..self.with_sound_majority() }
+    }
+
+    /// Gives three nodes states in files, and a log and a history that suit a small disk.
+    fn with_small_files(self) -> Self {
+        let cache_bytes = 64 << 10;
+        let options = StateOptions {
+            writer_cache_bytes: cache_bytes,
+            reader_cache_bytes: cache_bytes,
+            ..StateOptions::default()
+        };
+        Self {
+            nodes: 3,
+            state: StateKind::Sqlite(options),
+            raft: RaftOptions { history_ms: self.raft.history_ms.min(10_000), ..self.raft },
+            log: LogOptions { journal_bytes: 32 << 10, disk_reserve_bytes: 64 << 10, ..self.log },
+            ..self
+        }
     }
 
     /// Removes what would delay healthy nodes, or change the voters.

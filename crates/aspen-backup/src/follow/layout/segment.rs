@@ -36,7 +36,7 @@ pub(crate) const CLUSTER_FORMAT: u32 = 2;
 pub(crate) const UNSYNCED_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
 /// What a crash may leave unfinished, at most: more than that is damage of another kind.
-const TORN_BYTES_MAX: u64 = 4 * UNSYNCED_BYTES_MAX;
+pub(crate) const TORN_BYTES_MAX: u64 = 4 * UNSYNCED_BYTES_MAX;
 
 aspen_core::codec::bounded::bounded_by!(entries_bound, LOAD_ENTRIES_MAX);
 

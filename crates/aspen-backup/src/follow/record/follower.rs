@@ -61,6 +61,8 @@ struct Follower<'a> {
     last_base: Option<BaseFile>,
     /// How many bytes were recorded when the last base was begun.
     recorded_at_base: u64,
+    /// The changes that earlier processes have recorded since the last base.
+    inherited_bytes: u64,
     base_not_before: Instant,
     /// Files that are being verified or pruned, never both at once.
     chore: Option<BoxFuture<'a, Result<Chain, BackupError>>>,

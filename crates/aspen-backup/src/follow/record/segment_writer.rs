@@ -3,8 +3,10 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek, SeekFrom, Write};
+use std::os::unix::fs::FileExt;
 
 use crate::follow::layout::directory::is_replaced;
+use crate::follow::layout::segment::TORN_BYTES_MAX;
 use crate::{BackupError, Location, Upload};
 
 pub(crate) enum SegmentWriter {
@@ -25,8 +27,10 @@ impl SegmentWriter {
 
     /// Continues a local file after its first `len_bytes` bytes.
     pub(crate) fn reopen(path: &Location, len_bytes: u64) -> Result<Self, BackupError> {
-        let reopened = OpenOptions::new().write(true).open(path.path()).and_then(|mut file| {
+        let file = OpenOptions::new().read(true).write(true).open(path.path());
+        let reopened = file.and_then(|mut file| {
             file.set_len(len_bytes)?;
+            write_tail_again(&file, len_bytes)?;
             file.seek(SeekFrom::End(0))?;
             file.sync_all()?;
             Ok(Self::File(file))
@@ -54,4 +58,17 @@ impl SegmentWriter {
             Self::Object(upload) => upload.publish(),
         }
     }
+}
+
+/// Rewrites what may not have been synced. After a failed sync, in this process or an earlier one,
+/// those pages can be read but never reach the disk.
+fn write_tail_again(file: &File, len_bytes: u64) -> io::Result<()> {
+    const PART_BYTES: u64 = 1 << 20;
+    let start = len_bytes.saturating_sub(TORN_BYTES_MAX);
+    for offset in (start..len_bytes).step_by(PART_BYTES as usize) {
+        let mut part = vec![0; PART_BYTES.min(len_bytes - offset) as usize];
+        file.read_exact_at(&mut part, offset)?;
+        file.write_all_at(&part, offset)?;
+    }
+    Ok(())
 }

@@ -68,6 +68,13 @@ fn sickness((ailment, problem): (&Ailment, String)) -> Finding {
         Ailment::STARVED => ("starved", "check that node's CPU limit, its load and swapping"),
         Ailment::DISK_FULL => ("disk_full", "free up space or enlarge the disk"),
         Ailment::CERTIFICATE => ("certificate", "renew the file; no restart is needed"),
+        Ailment::TABLE_FILLING => (
+            "table_filling",
+            "more are refused at the limit; keep fewer or for less time, or add shards or nodes",
+        ),
+        Ailment::MIGRATION_BLOCKED => {
+            ("migration_blocked", "the replica keeps serving; make room for a copy of its state")
+        }
         Ailment::APPLY_LAG => (
             "lag",
             "do not restart another node until it has caught up; if the lag grows, check its disk \

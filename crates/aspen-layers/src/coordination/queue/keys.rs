@@ -59,6 +59,17 @@ impl Keyspace {
     }
 }
 
+/// Returns whether a key has the form of those that a queue stores with a TTL.
+#[doc(hidden)]
+pub fn is_queue_claim(key: &Key) -> bool {
+    let stamp_bytes = Versionstamp::of(aspen_core::Revision::ZERO).as_bytes().len();
+    let is_followed_by = |rest: usize| {
+        let start = &key.as_bytes()[..key.as_bytes().len().saturating_sub(rest)];
+        start.strip_suffix(&[0, CLAIM]).is_some_and(|it| it.windows(6).any(|it| it == b"queue/"))
+    };
+    is_followed_by(0) || is_followed_by(stamp_bytes)
+}
+
 /// A number as a value.
 pub(super) fn number(number: u32) -> Result<Value, InvalidRequest> {
     Ok(Value::new(number.to_le_bytes().to_vec())?)
@@ -77,4 +88,20 @@ pub(super) fn ready_since(unix_ms: u64) -> Result<Value, InvalidRequest> {
 /// Returns the Unix time in the value of a ready message. Clients before 0.1.3 store none.
 pub(super) fn ready_since_ms(value: &Value) -> Option<u64> {
     value.as_bytes().try_into().ok().map(u64::from_le_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn only_claims_and_revival_marks_count_as_claims() {
+        let stamp = Versionstamp::of(aspen_core::Revision::new(7));
+        let is_claim = |parts: &[&[u8]]| is_queue_claim(&Key::new(parts.concat()).unwrap());
+        assert!(is_claim(&[b"app/queue/mails\0", &[CLAIM]]));
+        assert!(is_claim(&[b"app/queue/mails\0", &[CLAIM], stamp.as_bytes()]));
+        assert!(!is_claim(&[b"app/queue/mails\0", &[BODY], stamp.as_bytes()]));
+        assert!(!is_claim(&[b"app/logins\0", &[CLAIM]]));
+    }
 }

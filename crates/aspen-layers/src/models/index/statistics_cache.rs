@@ -18,7 +18,7 @@ const AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The delay before missing statistics are collected in the background. Collecting reads the whole
 /// index; a handle that serves a single request is dropped before that and does not cause it.
-const ANALYZE_DELAY: Duration = Duration::from_secs(10);
+const ANALYZE_DELAY: Duration = Duration::from_secs(1);
 
 /// The fewest records for which statistics are collected automatically; scanning fewer is cheap.
 const RECORDS_MIN: u64 = 1_000;

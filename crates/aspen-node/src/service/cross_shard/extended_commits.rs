@@ -1,9 +1,11 @@
-//! Commit steps that are logged as extended commands, because older replicas would reject them.
+//! Commands that are logged as extended commands, because older replicas would reject them.
 
 use aspen_core::capability::{Capabilities, Capability};
 use aspen_core::{
-    Command, CommitStep, InvalidRequest, Proposal, RANGE_LOCKS_MAX, Reply, WriteError,
+    Command, CommitStep, InvalidRequest, LEASE_COUNT_MAX, Operation, Proposal, RANGE_LOCKS_MAX,
+    Reply, WriteError,
 };
+use aspen_layers::coordination::is_queue_claim;
 use aspen_raft::Group;
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{join, join_all};
@@ -16,13 +18,18 @@ pub(crate) async fn propose(
     group: &Group,
     proposals: Vec<Proposal>,
 ) -> Vec<Result<Reply, WriteError>> {
-    if !proposals.iter().any(|proposal| matches!(proposal.command, Command::Commit(_))) {
+    let is_crowded = group.lease_count().is_some_and(|leases| leases > LEASE_COUNT_MAX / 2);
+    if !is_crowded && !proposals.iter().any(|it| matches!(it.command, Command::Commit(_))) {
         return group.propose(proposals).await;
     }
     let registry = core.registry();
     let (mut ordinary, mut extended, mut is_extended) = (Vec::new(), Vec::new(), Vec::new());
     for proposal in proposals {
-        let command = extended_form(&proposal.command, &registry.enabled);
+        let has_reserve = is_crowded && registry.enabled.contains(Capability::LEASE_RESERVE);
+        let command = match has_reserve && may_use_lease_reserve(&proposal.command) {
+            true => Some(ExtendedCommand::UseLeaseReserve(proposal.command.clone())),
+            false => extended_form(&proposal.command, &registry.enabled),
+        };
         is_extended.push(command.is_some());
         match command {
             Some(command) => {
@@ -48,6 +55,19 @@ pub(crate) fn admit(core: &Core, command: &Command) -> Result<(), InvalidRequest
     }
     let limit = InvalidRequest::limit("RANGE_LOCKS_MAX", RANGE_LOCKS_MAX, ranges);
     Err(InvalidRequest::new(format!("{limit}; more ranges need `{needed}`, so finish the upgrade")))
+}
+
+/// Locks and queues may, and so may the copies of shards that have used it. Other keys with a TTL
+/// may not.
+fn may_use_lease_reserve(command: &Command) -> bool {
+    let operations =
+        command.transaction().into_iter().flat_map(|it| it.success.iter().chain(&it.failure));
+    let mut ttls = operations.filter_map(|operation| match operation {
+        Operation::PutTtl { key, .. } => Some(is_queue_claim(key)),
+        _ => None,
+    });
+    matches!(command, Command::GrantLease { .. } | Command::Load(_))
+        || (ttls.next() == Some(true) && ttls.all(|is_claim| is_claim))
 }
 
 fn extended_form(command: &Command, enabled: &Capabilities) -> Option<ExtendedCommand> {

@@ -37,7 +37,7 @@ impl JoinIndex {
     pub(super) fn build(
         mut next: impl FnMut() -> rusqlite::Result<Option<(JoinHash, KeyValue)>>,
     ) -> rusqlite::Result<Self> {
-        let connection = Connection::open("")?;
+        let connection = crate::temporary_files::connect("")?;
         connection
             .execute_batch("PRAGMA journal_mode = OFF; BEGIN; CREATE TABLE t (hash, entry)")?;
         while let Some((hash, entry)) = next()? {

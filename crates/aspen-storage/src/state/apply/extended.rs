@@ -64,6 +64,9 @@ pub enum ExtendedCommand {
     /// A prepare that may lock any number of ranges; see [`aspen_core::RANGE_LOCKS_MAX`].
     #[doc(hidden)]
     LockRanges(CommitStep),
+    /// A command that may exceed [`aspen_core::LEASE_COUNT_MAX`] by a tenth.
+    #[doc(hidden)]
+    UseLeaseReserve(Command),
 }
 
 /// The properties of a command. None of them has a default.
@@ -92,8 +95,11 @@ impl ExtendedCommand {
     /// Returns the transaction that the command carries.
     #[doc(hidden)]
     pub fn transaction(&self) -> Option<&Transaction> {
-        let Self::LockRanges(step) = self else { return None };
-        step.transaction()
+        match self {
+            Self::LockRanges(step) => step.transaction(),
+            Self::UseLeaseReserve(command) => command.transaction(),
+            _ => None,
+        }
     }
 
     fn spec(&self) -> CommandSpec {
@@ -118,6 +124,10 @@ impl ExtendedCommand {
             }
             Self::LockRanges(_) => {
                 CommandSpec { capability: Capability::RANGE_LOCKS, runs_while_closed: false }
+            }
+            // The command itself knows whether it may run.
+            Self::UseLeaseReserve(_) => {
+                CommandSpec { capability: Capability::LEASE_RESERVE, runs_while_closed: true }
             }
             Self::Etcd(_) => {
                 CommandSpec { capability: Capability::ETCD_KEYSPACE, runs_while_closed: false }
@@ -167,6 +177,12 @@ pub(super) fn apply<T: Tables + ?Sized>(
         }
         ExtendedCommand::LockRanges(step) => {
             super::apply_command(tables, Command::Commit(step), RangeLimit::Transactions)
+        }
+        ExtendedCommand::UseLeaseReserve(command) => {
+            tables.group_mut().leases.is_reserve_open = true;
+            let reply = super::apply_command(tables, command, RangeLimit::Transactions);
+            tables.group_mut().leases.is_reserve_open = false;
+            reply
         }
         ExtendedCommand::Barrier
         | ExtendedCommand::Digest { .. }

@@ -29,7 +29,7 @@ fn check_grant(leases: &LeaseTable, lease: LeaseId, ttl_ms: u64) -> Result<(), R
     }
     match leases.contains_key(&lease) {
         true => Err(Rejection::LeaseExists { lease }),
-        false => check_count(leases.len() + 1),
+        false => check_count(leases, 1),
     }
 }
 
@@ -40,9 +40,10 @@ pub(super) fn refuse_tagged_ttl(group: &GroupState, command: &Command) -> Option
     Some(Reply::Rejected(validate_ttl(ttl_ms).err()?.into()))
 }
 
-/// Checks the number of leases of a group.
-pub(super) fn check_count(leases: usize) -> Result<(), Rejection> {
-    match leases > LEASE_COUNT_MAX {
+/// Checks that a group has room for more leases.
+pub(super) fn check_count(leases: &LeaseTable, added: usize) -> Result<(), Rejection> {
+    let reserve = if leases.is_reserve_open { LEASE_COUNT_MAX / 10 } else { 0 };
+    match leases.len() + added > LEASE_COUNT_MAX + reserve {
         true => Err(Rejection::TooManyLeases { limit: LEASE_COUNT_MAX as u64 }),
         false => Ok(()),
     }
@@ -166,7 +167,7 @@ impl LeaseEffects {
         }
         let (granted, ended) = (effects.granted.len(), effects.ended.len());
         if granted > ended {
-            check_count(leases.len() + granted - ended)?;
+            check_count(leases, granted - ended)?;
         }
         Ok(effects)
     }

@@ -257,7 +257,7 @@ impl Addition {
             return Err(Rejection::NoSuchLease { lease }.into());
         }
         let effects = LeaseEffects::of(leases, &self.overlay)?;
-        check_count(leases.len() + missing.len())?;
+        check_count(leases, missing.len())?;
         let leases = &mut tables.group_mut().leases;
         self.grants.iter().for_each(|it| leases.grant(it.lease, it.ttl_ms));
         effects.apply(leases);

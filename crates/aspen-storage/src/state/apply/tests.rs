@@ -286,3 +286,17 @@ fn unstamped_commands_need_no_session() {
     assert_eq!(reply, Reply::Rejected(Rejection::SessionExpired));
     assert!(matches!(propose(&mut tables, 0, None, command()), Reply::Transaction(_)));
 }
+
+#[test]
+fn slow_only_the_extended_command_uses_the_reserve_of_leases() {
+    let (mut tables, limit) = (MemoryTables::new(), aspen_core::LEASE_COUNT_MAX as u64);
+    (1..=limit).for_each(|id| tables.group_mut().leases.grant(aspen_core::LeaseId::new(id), 1_000));
+    let grant = |id| Command::GrantLease { lease: aspen_core::LeaseId::new(id), ttl_ms: 1_000 };
+    let full = Reply::Rejected(Rejection::TooManyLeases { limit });
+    assert_eq!(propose(&mut tables, 0, None, grant(limit + 1)), full);
+    let command = ExtendedCommand::UseLeaseReserve(grant(limit + 1));
+    assert_eq!(aspen_core::codec::encode(&command).unwrap()[0], 10);
+    let reply = extended::apply(&mut tables, command).unwrap();
+    assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+    assert_eq!(propose(&mut tables, 0, None, grant(limit + 2)), full);
+}

@@ -8,7 +8,7 @@ use super::{
     FORMAT_WITHOUT_PARTS, MAGIC, SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_HEADER_BYTES_MAX,
     SNAPSHOT_ROW_BYTES_MAX, SnapshotHeader,
 };
-use crate::own_files::create_file;
+use crate::own_files::{create_file, require_room_above_reserve};
 use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 use crate::state::{AppliedState, SnapshotFile, StateError};
@@ -26,6 +26,9 @@ pub struct SnapshotWriter {
     rows: u64,
     len_bytes: u64,
 }
+
+/// Up to this size, a file is written however little space is left.
+const SMALL_FILE_BYTES: u64 = 64 * 1024;
 
 /// A file to be removed unless it was renamed.
 struct Partial(PathBuf);
@@ -137,6 +140,10 @@ impl SnapshotWriter {
     fn block(&mut self) -> Result<(), StateError> {
         if self.raw.is_empty() {
             return Ok(());
+        }
+        if self.len_bytes >= SMALL_FILE_BYTES {
+            let partial = &self.partial.0;
+            require_room_above_reserve(partial).map_err(|error| from_io(partial, &error))?;
         }
         let mut compressed = std::mem::take(&mut self.compressed);
         let len = lz4_flex::block::compress_into(&self.raw, &mut compressed)

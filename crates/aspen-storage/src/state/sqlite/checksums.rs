@@ -5,5 +5,6 @@
 //! checksums of log frames, which it computes before the write, stay valid.
 
 pub(crate) mod page;
+mod read_errors;
 pub(crate) mod vfs;
 pub(crate) mod wal;

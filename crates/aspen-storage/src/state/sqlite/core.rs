@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use aspen_core::runtime::watch;
+use aspen_core::upkeep::UpkeepRecord;
 use aspen_core::{GroupId, Revision};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
@@ -17,6 +18,7 @@ use super::close::OpenConnections;
 use super::digest::PendingDigest;
 use super::files::Files;
 use super::flush::flusher::FlushJob;
+use super::flush::space::SpaceSample;
 use super::flush::throttle::Throttle;
 use super::head::layers::{FrozenLayer, Head};
 use super::head::limits::MemoryLimits;
@@ -50,6 +52,8 @@ pub(super) struct StateCore {
     /// No other lock is taken under this one, or under `size`.
     pub(super) throttle: Mutex<Throttle>,
     pub(super) size: Mutex<StateSize>,
+    pub(super) space: SpaceSample,
+    pub(super) upkeep: UpkeepRecord,
     /// No other lock is taken under this one.
     pub(super) pending_digest: Mutex<Option<PendingDigest>>,
     /// The newest complete snapshot.

@@ -6,14 +6,17 @@
 //! an interrupted step left is removed at open.
 
 use std::fs::{self, File, OpenOptions};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
+use aspen_core::upkeep::UpkeepRecord;
 use aspen_core::wording;
 use rustix::fs::{FlockOperation, flock};
 
 use super::held_files::HeldFiles;
-use crate::own_files::{absolute, reserve_standard_streams};
+use crate::own_files::{absolute, free_bytes, reserve_standard_streams};
 use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 use crate::state::{SnapshotFile, SnapshotReader, StateError};
@@ -25,6 +28,8 @@ pub(super) const LOCK_TRIES: u32 = if cfg!(madsim) { 1 } else { 100 };
 
 /// The time between two tries, in milliseconds.
 const LOCK_WAIT_MS: u64 = 50;
+
+const UPKEEP_FILE: &str = "upkeep";
 
 /// The paths of a group's files.
 #[derive(Clone, Debug)]
@@ -86,13 +91,27 @@ impl Files {
 
     /// Returns the free space of the disk, or the maximum if that is unknown.
     pub(super) fn free_bytes(&self) -> u64 {
-        let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0);
-        disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+        free_bytes(&self.dir).unwrap_or(u64::MAX)
     }
 
     /// The marker of failed syncs of these files.
     pub(super) fn sync_mark(&self) -> SyncMark {
         SyncMark::at(&self.dir.join("state"))
+    }
+
+    pub(super) fn read_upkeep(&self) -> UpkeepRecord {
+        let bytes = fs::read(self.dir.join(UPKEEP_FILE)).unwrap_or_default();
+        UpkeepRecord::decode(&bytes).unwrap_or_default()
+    }
+
+    /// Without this file, periodic jobs only run later. So it is not synced, and failures are
+    /// ignored. It is overwritten in place, which works on a full disk.
+    pub(super) fn write_upkeep(&self, upkeep: &UpkeepRecord) {
+        let Some(bytes) = upkeep.encode().filter(|_| self.held.require().is_ok()) else { return };
+        reserve_standard_streams();
+        let path = self.dir.join(UPKEEP_FILE);
+        let file = OpenOptions::new().create(true).truncate(false).write(true).open(path);
+        let _ = file.and_then(|mut it| it.write_all(&bytes).and(it.set_len(bytes.len() as u64)));
     }
 
     fn damage_mark(&self) -> PathBuf {
@@ -107,17 +126,20 @@ impl Files {
         sync_parent(&path)
     }
 
-    /// Fails with the reason if the state was marked as damaged.
-    pub(super) fn check_damage(&self) -> Result<(), StateError> {
+    /// Returns the reason if the state was marked as damaged.
+    pub(super) fn damage(&self) -> Result<Option<String>, StateError> {
         let path = self.damage_mark();
         match fs::read(&path) {
-            Ok(reason) => {
-                let reason = String::from_utf8_lossy(&reason);
-                Err(StateError::Corrupt(wording::quarantined(&reason, &path)))
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            Ok(reason) => Ok(Some(String::from_utf8_lossy(&reason).into_owned())),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(from_io(&path, &error)),
         }
+    }
+
+    pub(super) fn check_damage(&self) -> Result<(), StateError> {
+        let error =
+            |it: String| StateError::Corrupt(wording::quarantined(&it, &self.damage_mark()));
+        self.damage()?.map(error).map_or(Ok(()), Err)
     }
 
     pub(super) fn clear_damage(&self) -> Result<(), StateError> {
@@ -136,7 +158,7 @@ impl Files {
     }
 
     pub(super) fn is_copy(&self) -> bool {
-        self.copy_mark().exists()
+        self.copy_mark().try_exists().unwrap_or(true)
     }
 
     pub(super) fn clear_copy(&self) -> Result<(), StateError> {
@@ -149,7 +171,7 @@ impl Files {
     }
 
     pub(super) fn is_disputed(&self) -> bool {
-        self.dispute_mark().exists()
+        self.dispute_mark().try_exists().unwrap_or(true)
     }
 
     pub(super) fn set_disputed(&self, is_disputed: bool) -> Result<(), StateError> {
@@ -259,7 +281,7 @@ fn generation_of(name: &str) -> Option<u64> {
 }
 
 fn names(dir: &Path) -> Result<Vec<String>, StateError> {
-    if !dir.exists() {
+    if !dir.try_exists().map_err(|error| from_io(dir, &error))? {
         return Ok(Vec::new());
     }
     let entries = fs::read_dir(dir).map_err(|error| from_io(dir, &error))?;
@@ -281,9 +303,15 @@ pub(super) fn remove(path: &Path) -> Result<(), StateError> {
 
 /// Waits a moment on the opening thread: opening is blocking as a whole.
 pub(super) fn pause() {
-    let nothing = parking_lot::Mutex::new(());
-    let wait = std::time::Duration::from_millis(LOCK_WAIT_MS);
-    let _ = parking_lot::Condvar::new().wait_for(&mut nothing.lock(), wait);
+    sleep(Duration::from_millis(LOCK_WAIT_MS));
+}
+
+/// Blocks a thread that is not an async worker.
+pub(super) fn sleep(time: Duration) {
+    if !time.is_zero() {
+        let nothing = parking_lot::Mutex::new(());
+        let _ = parking_lot::Condvar::new().wait_for(&mut nothing.lock(), time);
+    }
 }
 
 fn create_mark(path: &Path) -> Result<(), StateError> {

@@ -5,6 +5,7 @@ pub(crate) mod flusher;
 mod maintenance;
 mod merges;
 mod sizing;
+pub(crate) mod space;
 pub(crate) mod throttle;
 pub(crate) mod timer;
 pub(crate) mod write;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use aspen_core::access::{KeySet, LeaseOwner};
 use aspen_core::runtime::watch;
+use aspen_core::upkeep::UpkeepRecord;
 use aspen_core::{
     Access, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply, Reply,
     Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, Validation, runtime,
@@ -17,6 +18,7 @@ use super::body::lease_rows::count_ttls;
 use super::flush::flusher::FlushJob;
 use super::flush::throttle;
 use super::read::pool::ReadJob;
+use super::read::reader::is_put_off;
 use super::{
     Checksums, DigestScan, SqliteStateMachine, StateFormat, apply, body, broken_task, snapshot,
     stopped,
@@ -66,11 +68,24 @@ impl StateMachine for SqliteStateMachine {
         &self,
         requests: Vec<(Vec<Key>, Option<Revision>)>,
     ) -> Vec<Result<ReadReply, StateError>> {
-        let mut replies = self.read_once(&requests).await;
-        for (request, reply) in requests.into_iter().zip(&mut replies) {
+        let mut replies = self.read_first(&requests).await;
+        while replies.len() < requests.len() {
+            replies.extend(self.read_first(&requests[replies.len()..]).await);
+        }
+        replies
+    }
+
+    async fn read_first(
+        &self,
+        requests: &[(Vec<Key>, Option<Revision>)],
+    ) -> Vec<Result<ReadReply, StateError>> {
+        let mut replies = self.read_once(requests).await;
+        // The first request of a job is never put off.
+        replies.truncate(replies.iter().position(is_put_off).unwrap_or(replies.len()));
+        for (request, reply) in requests.iter().zip(&mut replies) {
             let mut tries = 1;
             while was_overtaken(request.1, reply) && tries < READ_TRIES_MAX {
-                let again = self.read_once(std::slice::from_ref(&request)).await.pop();
+                let again = self.read_once(std::slice::from_ref(request)).await.pop();
                 *reply = again.unwrap_or_else(|| Err(stopped()));
                 tries += 1;
             }
@@ -234,6 +249,23 @@ impl StateMachine for SqliteStateMachine {
 
     fn flushed(&self) -> AppliedState {
         self.core.head.read().flushed.clone()
+    }
+
+    fn owed_bytes(&self) -> u64 {
+        self.core.owed_bytes()
+    }
+
+    async fn settle(&self) {
+        // The flush thread logs a failure, and what it could not write stays owed.
+        let _ = self.ask_flush(FlushJob::Settle).await;
+    }
+
+    fn upkeep(&self) -> Option<&UpkeepRecord> {
+        Some(&self.core.upkeep)
+    }
+
+    fn save_upkeep(&self) {
+        let _ = self.flush.try_send(FlushJob::SaveUpkeep);
     }
 
     async fn build_snapshot(&self) -> Result<SnapshotFile, StateError> {

@@ -23,6 +23,7 @@ use super::database_lock::DatabaseLock;
 use super::files::{Files, LOCK_TRIES};
 use super::flush::checkpoint::is_wal_long;
 use super::flush::flusher::Flusher;
+use super::flush::space::SpaceSample;
 use super::flush::throttle::Throttle;
 use super::flush::timer;
 use super::head::layers::Head;
@@ -81,6 +82,8 @@ pub(super) fn open(
         options,
         is_copy: AtomicBool::new(files.is_copy()),
         is_disputed: AtomicBool::new(files.is_disputed()),
+        space: SpaceSample::new(files.free_bytes()),
+        upkeep: files.read_upkeep(),
         files,
         head: RwLock::new(head),
         applier: Mutex::new(applier),
@@ -105,6 +108,7 @@ pub(super) fn open(
         flush_queue: OnceLock::new(),
         damage: OnceLock::new(),
     });
+    core.sample_space();
     start(core, writer)
 }
 

@@ -16,9 +16,8 @@ use aspen_core::{
     Consistency, ReadError, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest,
     runtime,
 };
-use aspen_sql::local::{ShardState, StopSignal, closed};
+use aspen_sql::local::{QueryPermit, ShardState, StopSignal, closed};
 use async_trait::async_trait;
-use tokio::sync::OwnedSemaphorePermit;
 
 pub use self::memory::MemorySql;
 pub(crate) use self::memory::Versions;
@@ -49,7 +48,7 @@ impl SqliteStateMachine {
     async fn query_until(
         &self,
         request: SqlRequest,
-        permit: OwnedSemaphorePermit,
+        permit: QueryPermit,
         stop: StopSignal,
     ) -> Result<SqlReply, SqlError> {
         let wanted = self.flushed_for(request.consistency).await.map_err(ReadError::from)?;

@@ -6,6 +6,6 @@ pub(crate) mod disk_waits;
 pub(crate) mod pinned;
 pub(crate) mod pool;
 mod read_ahead;
-mod reader;
+pub(crate) mod reader;
 pub(crate) mod scan;
 pub(crate) mod view;

@@ -78,7 +78,7 @@ fn copy(
     };
     copy_tables().map_err(from_sql)?;
     if format == StateFormat::SortedRuns {
-        copy_keys(&target, GrowingFile::new(&file))?;
+        copy_keys(&target, GrowingFile::new(&file, building))?;
     }
     finish(target, building)
 }
@@ -89,7 +89,7 @@ fn copy_keys(target: &Connection, mut file: GrowingFile<'_>) -> Result<(), State
     let table = KeyLayout::Table.reader(target)?;
     table.scan(&KeyRange::all(), ScanOrder::Forward, true, &mut |key, state| {
         let value_bytes = if let Content::Inline(value) = &state.content { value.len() } else { 0 };
-        file.note_written(key.len() + value_bytes);
+        file.note_written(key.len() + value_bytes)?;
         FaultPoint::InstallRow.reach();
         runs.put(key, &state).map(|()| true)
     })?;

@@ -24,7 +24,7 @@ pub(super) type NewBase<'a> = BoxFuture<'a, Result<(BaseFile, u64), BackupError>
 impl Follower<'_> {
     pub(super) fn start_base_if_due(&mut self) {
         let (store, plan) = (self.store, self.plan);
-        let changed = self.recorder.recorded_bytes - self.recorded_at_base;
+        let changed = self.recorder.recorded_bytes - self.recorded_at_base + self.inherited_bytes;
         let is_outdated = |base: &BaseFile| {
             let by_default = base.len_bytes.max(BASE_AFTER_BYTES_MIN);
             let age_ms = self.status.time_ms.saturating_sub(base.header.taken_ms);
@@ -34,7 +34,7 @@ impl Follower<'_> {
         };
         let may_start = self.base.is_none() && runtime::now() >= self.base_not_before;
         if may_start && self.last_base.as_ref().is_none_or(is_outdated) {
-            self.recorded_at_base = self.recorder.recorded_bytes;
+            (self.recorded_at_base, self.inherited_bytes) = (self.recorder.recorded_bytes, 0);
             let is_first = self.last_base.is_none();
             let (branch, time_ms) = (self.recorder.branch.clone(), self.recorder.time_ms);
             let first_segment = self.recorder.segments_end() - 1;

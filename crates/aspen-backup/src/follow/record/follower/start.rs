@@ -5,6 +5,7 @@ use futures_util::future::FutureExt;
 
 use super::bases::write_base;
 use super::{COMPACTED, Follower, count_gap};
+use crate::follow::layout::branch::Branch;
 use crate::follow::layout::tip::ChainEnd;
 use crate::follow::record::ancestry::Ancestry;
 use crate::follow::record::feed::Feed;
@@ -42,6 +43,10 @@ impl<'a> Follower<'a> {
                     let mut follower = Self::new(store, plan, status, recorder, changes);
                     follower.last_cut = Some((last_ms, follower.recorder.position.clone()));
                     if let Some((base, first_segment)) = base {
+                        let numbers = first_segment..follower.recorder.segments_end();
+                        let branch = follower.recorder.branch.clone();
+                        let measure = move || Ok(local_bytes(&branch, numbers));
+                        follower.inherited_bytes = in_background(measure).await?;
                         follower.adopt_base(base, first_segment);
                     }
                     return Ok(follower);
@@ -82,6 +87,7 @@ impl<'a> Follower<'a> {
             base: None,
             last_base: None,
             recorded_at_base: status.recorded_bytes,
+            inherited_bytes: 0,
             base_not_before: now,
             chore: None,
             asked: None,
@@ -102,4 +108,10 @@ impl<'a> Follower<'a> {
             status,
         }
     }
+}
+
+/// Returns the size of some segments. In object storage, where bases follow the time, it is zero.
+fn local_bytes(branch: &Branch, numbers: std::ops::Range<u64>) -> u64 {
+    let local = numbers.map(|number| branch.segment_path(number)).take_while(|it| !it.is_remote());
+    local.map(|file| file.path().metadata().map_or(0, |found| found.len())).sum()
 }

@@ -148,7 +148,8 @@ impl Applier {
             self.parts.extend(self.group.transactions.take_parts());
         }
         let fill = core.fill(&head.active);
-        let is_due = core.throttle.lock().is_due(fill);
+        let is_due = core.throttle.lock().is_due(fill)
+            || head.active.bytes() as u64 >= core.space.memtable_bytes_max();
         (is_due || runtime::buggify("state-freeze-early")) && self.freeze(core, &mut head).is_some()
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use aspen_core::Revision;
+use aspen_core::{GroupId, LogIndex, Revision};
 use rusqlite::{Connection, OpenFlags};
 
 use super::format::StateFormat;
@@ -11,10 +11,11 @@ use super::part_rows::load_parts;
 use super::registers::{Registers, load_sessions};
 use super::schema::{check_identity, check_log, keep_log_on_close};
 use super::sql::{from_sql, revision_in};
+use super::stored_position::index_in_files;
 use super::transaction_rows::load_transactions;
 use super::upgrade::{FORMAT_WITHOUT_CHECKSUMS, upgrade_in_transaction};
 use crate::state::sqlite::checksums::vfs;
-use crate::state::sqlite::files::Files;
+use crate::state::sqlite::files::{Files, LOCK_TRIES};
 use crate::state::{SnapshotReader, StateError};
 
 /// How many faults of one kind are listed; more say nothing new.
@@ -49,11 +50,53 @@ pub fn check_state(dir: &Path) -> Result<Vec<String>, StateError> {
     let missing = || StateError::Io(format!("{} holds no state", dir.display()));
     let generation = files.generation()?.ok_or_else(missing)?;
     let path = files.database(generation);
-    let checked = files.check_damage().and_then(|()| check_log(&path));
-    match checked.and_then(|()| check_database(&path)) {
-        Err(StateError::Corrupt(fault)) => Ok(vec![fault]),
-        checked => checked,
+    let faults = match check_log(&path).and_then(|()| check_database(&path)) {
+        Err(StateError::Corrupt(fault)) => vec![fault],
+        checked => checked?,
+    };
+    match files.check_damage() {
+        Err(StateError::Corrupt(mark)) if !faults.is_empty() || !shows_in_files(&files)? => {
+            Ok(std::iter::once(mark).chain(faults).collect())
+        }
+        Ok(()) | Err(StateError::Corrupt(_)) => Ok(faults),
+        Err(error) => Err(error),
     }
+}
+
+/// Removes the mark of a closed state that was found damaged, if all of it reads correctly now and
+/// it reaches the entry up to which its log is `purged`. Returns whether it did.
+///
+/// # Errors
+/// When the state cannot be read or is open.
+#[doc(hidden)]
+pub fn clear_passed_damage(
+    dir: &Path,
+    group: GroupId,
+    purged: Option<LogIndex>,
+) -> Result<bool, StateError> {
+    let files = Files::new(dir);
+    if !shows_in_files(&files)? {
+        return Ok(false);
+    }
+    let _lock = files.lock(LOCK_TRIES)?;
+    // A damaged page of the write-ahead log only makes the state look older.
+    let is_intact = check_state(dir)?.is_empty() && index_in_files(dir, group)? >= purged;
+    if is_intact {
+        tracing::warn!(dir = %dir.display(), "a state that was marked as damaged is intact");
+        files.clear_damage()?;
+    }
+    Ok(is_intact)
+}
+
+/// Returns whether a state is marked for a failed read. Other damage, such as a digest that differs
+/// from the other replicas', cannot be disproved by reading the files.
+fn shows_in_files(files: &Files) -> Result<bool, StateError> {
+    let is_of_a_read = |reason: &str| {
+        ["disk image is malformed", "not a database", "match its checksum"]
+            .iter()
+            .any(|words| reason.contains(words))
+    };
+    Ok(files.damage()?.is_some_and(|reason| is_of_a_read(&reason)))
 }
 
 /// Checks one database file.

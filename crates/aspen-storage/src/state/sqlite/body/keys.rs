@@ -45,6 +45,9 @@ pub(crate) trait KeyWriter {
     /// Returns the version that a revision is about to replace, in the form for its undo row.
     fn replaced(&mut self, key: &[u8], at: Revision) -> Result<Option<StoredVersion>, StateError>;
 
+    /// Makes `replaced` refer to values instead of copying them, where the layout allows that.
+    fn leave_values_in_place(&mut self) {}
+
     fn put(&mut self, key: &[u8], version: &StoredVersion) -> Result<(), StateError>;
 
     /// Removes a key whose deletion no reader needs to see.

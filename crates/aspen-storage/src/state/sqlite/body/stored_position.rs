@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use aspen_core::{GroupId, Revision};
+use aspen_core::{GroupId, LogIndex, Revision};
 use rusqlite::OpenFlags;
 
 use super::registers::Registers;
@@ -41,11 +41,25 @@ pub fn stored_revision(dir: &Path, group: GroupId) -> Result<Option<Revision>, S
     Ok(stored_registers(dir, group)?.map(|registers| registers.revision))
 }
 
+/// Returns the last entry in the files of a state, even of one that is marked as damaged.
+///
+/// # Errors
+/// As [`stored_position`].
+#[doc(hidden)]
+pub fn index_in_files(dir: &Path, group: GroupId) -> Result<Option<LogIndex>, StateError> {
+    let registers = registers_in_files(&Files::new(dir), group)?;
+    Ok(registers.and_then(|it| it.applied.position).map(|position| position.index))
+}
+
 fn stored_registers(dir: &Path, group: GroupId) -> Result<Option<Registers>, StateError> {
     let files = Files::new(dir);
+    files.generation()?.map(|_| files.check_damage()).transpose()?;
+    registers_in_files(&files, group)
+}
+
+fn registers_in_files(files: &Files, group: GroupId) -> Result<Option<Registers>, StateError> {
     let Some(generation) = files.generation()? else { return Ok(None) };
     let path = files.database(generation);
-    files.check_damage()?;
     check_log(&path)?;
     let connection = vfs::connect(&path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
     keep_log_on_close(&connection);

@@ -15,6 +15,7 @@ use rusqlite::ffi::{self, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
 use rusqlite::{Connection, OpenFlags};
 
 use super::page::{DatabaseId, FileKind, PAGE_BYTES, Page, TRAILER_BYTES};
+use super::read_errors::{Verdict, elsewhere, judge};
 use super::wal::{FRAME_BYTES, FRAME_HEADER_BYTES, HEADER_BYTES};
 use crate::state::StateError;
 use crate::state::sqlite::body::sql::from_sql;
@@ -159,9 +160,11 @@ unsafe extern "C" fn open(
         if opened != ffi::SQLITE_OK {
             return opened;
         }
+        aspen_sql::local::count_if_temporary(file, flags);
         if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
             let mut page = [0; PAGE_BYTES];
-            match read_raw((*file).pMethods, file, &mut page, 0) {
+            match read_raw((*file).pMethods, file, page.as_mut_ptr().cast(), PAGE_BYTES as c_int, 0)
+            {
                 ffi::SQLITE_OK | ffi::SQLITE_IOERR_SHORT_READ => {}
                 // SQLite closes a file whose `pMethods` is set.
                 error => return error,
@@ -178,16 +181,38 @@ unsafe extern "C" fn open(
     ffi::SQLITE_OK
 }
 
+/// Reads without verifying. SQLite would take every `EIO` for a corrupt database.
+///
+/// # Safety
+/// `methods` must be the parent's for this file, and `buffer` must have `len` bytes.
 unsafe fn read_raw(
     methods: *const sqlite3_io_methods,
     file: *mut sqlite3_file,
-    bytes: &mut [u8],
+    buffer: *mut c_void,
+    len: c_int,
     offset: i64,
 ) -> c_int {
-    // SAFETY: `methods` are the parent's for this file.
+    // SAFETY: see above. The other read goes into a buffer of its own.
     unsafe {
         let Some(read) = (*methods).xRead else { return ffi::SQLITE_INTERNAL };
-        read(file, bytes.as_mut_ptr().cast(), bytes.len() as c_int, offset)
+        let mut code = read(file, buffer, len, offset);
+        if code != ffi::SQLITE_IOERR_CORRUPTFS {
+            return code;
+        }
+        let read_again = || {
+            code = read(file, buffer, len, offset);
+            code != ffi::SQLITE_IOERR_CORRUPTFS
+        };
+        let other = elsewhere(offset as u64) as i64;
+        let read_elsewhere = || read(file, [0_u8].as_mut_ptr().cast(), 1, other) == ffi::SQLITE_OK;
+        match judge(read_again, read_elsewhere) {
+            Verdict::Passed => code,
+            Verdict::Outage => ffi::SQLITE_IOERR_READ,
+            Verdict::BadSector => {
+                tracing::error!(offset, "a page of a state cannot be read; check the disk");
+                code
+            }
+        }
     }
 }
 
@@ -232,8 +257,7 @@ unsafe extern "C" fn read(
     // which the parent initializes unless it fails.
     unsafe {
         let Checksummed { parent, id, kind, .. } = *(*file).pMethods.cast::<Checksummed>();
-        let Some(read) = (*parent).xRead else { return ffi::SQLITE_INTERNAL };
-        let code = read(file, buffer, len, offset);
+        let code = read_raw(parent, file, buffer, len, offset);
         if code != ffi::SQLITE_OK && code != ffi::SQLITE_IOERR_SHORT_READ {
             return code;
         }

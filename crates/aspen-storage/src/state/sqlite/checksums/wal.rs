@@ -7,11 +7,13 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rusqlite::Connection;
 
 use super::page::{DatabaseId, FileKind, PAGE_BYTES, Page};
+use super::read_errors::{Verdict, elsewhere, judge};
 use super::vfs::database_id;
 use crate::state::StateError;
 use crate::state::error::from_io;
@@ -30,6 +32,8 @@ const MAGIC: u32 = 0x377f_0682;
 
 /// A seal is a commit of only the first page, with this `user_version`.
 const SEALED: u32 = 2;
+
+const UNREADABLE: &str = "a page of the write-ahead log cannot be read";
 
 const USER_VERSION_OFFSET: usize = 60;
 
@@ -62,7 +66,19 @@ pub(crate) fn unseal(writer: &Connection) -> Result<(), StateError> {
 /// Checks the log of a database that no other connection has open.
 pub(crate) fn check(database: &Path, id: DatabaseId) -> Result<(), StateError> {
     let path = path_of(database);
-    match first_damage(&path, id) {
+    let mut found = first_damage(&path, id);
+    if found.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EIO)) {
+        let read_again = || {
+            found = first_damage(&path, id);
+            found.is_ok()
+        };
+        let is_readable = |at| File::open(&path).and_then(|it| it.read_exact_at(&mut [0], at));
+        let read_elsewhere = || is_readable(0).or_else(|_| is_readable(elsewhere(0))).is_ok();
+        if judge(read_again, read_elsewhere) == Verdict::BadSector {
+            return Err(StateError::Corrupt(UNREADABLE.to_owned()));
+        }
+    }
+    match found {
         Ok(None) => Ok(()),
         Ok(Some(offset)) => Err(StateError::Corrupt(format!(
             "the write-ahead log does not match its checksum at byte {offset}"

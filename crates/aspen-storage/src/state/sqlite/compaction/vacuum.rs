@@ -4,23 +4,28 @@ use rusqlite::Connection;
 
 use super::history::unsynced;
 use crate::state::sqlite::body::sql::from_sql;
+use crate::state::sqlite::checksums::page::PAGE_BYTES;
 use crate::state::sqlite::checksums::wal;
 use crate::state::{StateError, StateSize};
 
 /// Pages that one transaction frees, 4 MB: few enough that a flush never waits long behind it.
-/// Fewer in unit tests, which write little.
-const CHUNK_PAGES: u32 = if cfg!(test) { 16 } else { 1_024 };
+/// Fewer in unit tests and simulated nodes, which write little.
+const CHUNK_PAGES: u32 = if cfg!(any(test, madsim)) { 16 } else { 1_024 };
 
 /// One page in this many may stay free, and a chunk more: the next writes need them. More free
 /// pages spare moving pages and growing the file again; fewer leave more of the disk to others.
 const FREE_PAGES_SHARE: u32 = 8;
 
-/// Frees the next chunk when too many pages are free; returns the number of pages that it has
-/// freed. The file is shorter after the next checkpoint.
-pub(crate) fn vacuum_chunk(connection: &Connection) -> Result<usize, StateError> {
+/// Frees the next chunk if too many pages, or more than `unused_bytes_max`, are free. Returns the
+/// number of pages that it has freed. The file is shorter after the next checkpoint.
+pub(crate) fn vacuum_chunk(
+    connection: &Connection,
+    unused_bytes_max: u64,
+) -> Result<usize, StateError> {
     let pages = |what| count(connection, what);
     let free = pages("freelist_count")?;
-    if free <= pages("page_count")? / FREE_PAGES_SHARE + CHUNK_PAGES {
+    let is_within_share = free <= pages("page_count")? / FREE_PAGES_SHARE + CHUNK_PAGES;
+    if is_within_share && u64::from(free) * PAGE_BYTES as u64 <= unused_bytes_max {
         return Ok(0);
     }
     unsynced(connection, || {

@@ -9,10 +9,10 @@ use rusqlite::Connection;
 use tokio::sync::oneshot;
 
 use super::checkpoint::{QUIET_FLUSH_PAGES, checkpoint, wal_pages};
-use super::maintenance::{Maintenance, chunks_owed};
+use super::maintenance::{Maintenance, Traffic, chunks_owed};
 use super::sizing::{next_weight_max, weight};
 use super::throttle::Activity;
-use super::write::write_frozen;
+use super::write::{OldValues, write_frozen};
 use super::writeback::Writeback;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::format::StateFormat;
@@ -35,8 +35,12 @@ pub(crate) enum FlushJob {
     Barrier(oneshot::Sender<Result<AppliedState, StateError>>),
     /// Run a checkpoint if one is due.
     Checkpoint(oneshot::Sender<Result<(), StateError>>),
+    /// Flush, and give the write-ahead log's space back.
+    Settle(oneshot::Sender<Result<(), StateError>>),
     /// Replace the state by a snapshot.
     Install(PathBuf, oneshot::Sender<Result<AppliedState, StateError>>),
+    /// Store the upkeep record.
+    SaveUpkeep,
     /// Start the pending digest, unless a flush has already done so.
     Digest,
     /// Rewrite the body in a newer format.
@@ -65,7 +69,7 @@ pub(crate) struct Flusher {
 
 impl Flusher {
     pub(crate) fn new(core: &Arc<StateCore>, writer: Connection) -> Self {
-        let (writer, writeback) = (Some(writer), Writeback::open(&core.body().path).ok());
+        let (writer, writeback) = (Some(writer), Writeback::open(core).ok());
         Self {
             core: Arc::downgrade(core),
             writer,
@@ -93,7 +97,8 @@ impl Flusher {
             self.run(core, job);
         }
         let is_quiet = is_due && std::mem::take(&mut self.recent_pages) < QUIET_FLUSH_PAGES;
-        let has_more = self.maintain(core, is_quiet).unwrap_or_else(|error| {
+        let traffic = if is_quiet { Traffic::Quiet } else { Traffic::Busy };
+        let has_more = self.maintain(core, traffic).unwrap_or_else(|error| {
             self.failed(core, "state maintenance failed", &error);
             true
         });
@@ -128,20 +133,27 @@ impl Flusher {
                 }
                 let _ = reply.send(result);
             }
+            FlushJob::Settle(reply) => {
+                let settle = |it: &mut Self| it.maintenance(core)?.restart_wal(true);
+                self.report(core, |it| it.flush_all(core).and_then(|()| settle(it)));
+                let _ = reply.send(Ok(()));
+            }
             FlushJob::Install(path, reply) => {
                 let result = install::install(core, &mut self.writer, &path);
                 self.pin_cleanup = PinCleanup::new();
                 if result.is_ok() {
-                    self.writeback = Writeback::open(&core.body().path).ok();
+                    self.writeback = Writeback::open(core).ok();
                 }
                 self.report(core, |_| Ok(()));
                 let _ = reply.send(result);
             }
+            FlushJob::SaveUpkeep if self.writer.is_some() => core.files.write_upkeep(&core.upkeep),
+            FlushJob::SaveUpkeep => {}
             FlushJob::Digest => self.start_digest(core),
             FlushJob::Migrate(format, reply) => {
                 let result = rewrite::migrate(core, &mut self.writer, format);
                 if result.is_ok() {
-                    self.writeback = Writeback::open(&core.body().path).ok();
+                    self.writeback = Writeback::open(core).ok();
                 }
                 let _ = reply.send(result.map_err(|error| core.note_error(error)));
             }
@@ -242,7 +254,9 @@ impl Flusher {
         let (writer, before) = (maintenance.writer, wal_pages(maintenance.writer)?);
         // Warm versions are those of the body until the layer has reached it.
         let known = |key: &Key| core.head.read().warm.get(key).cloned();
-        let write = || write_frozen(writer, &maintenance.keys, frozen, &known);
+        let may_copy = core.space.may_copy(frozen.layer.keys.len());
+        let old = if may_copy { OldValues::Copy(&known) } else { OldValues::LeaveInPlace };
+        let write = || write_frozen(writer, &maintenance.keys, frozen, old);
         match &self.writeback {
             Some(writeback) => writeback.commit(writer, frozen.layer.bytes(), write)?,
             None => write()?,
@@ -250,6 +264,7 @@ impl Flusher {
         FaultPoint::FlushCommitted.reach();
         let (pages, size) = (wal_pages(writer)?.saturating_sub(before), size_of_body(writer)?);
         *core.size.lock() = size;
+        core.sample_space();
         let mut throttle = core.throttle.lock();
         throttle.weight_max = next_weight_max(throttle.weight_max, weight(&frozen.layer), pages);
         Ok(pages)
@@ -262,10 +277,10 @@ impl Flusher {
     }
 
     /// Returns whether there may be more to do.
-    fn maintain(&mut self, core: &StateCore, is_quiet: bool) -> Result<bool, StateError> {
+    fn maintain(&mut self, core: &StateCore, traffic: Traffic) -> Result<bool, StateError> {
         let (Some(writer), None) = (&self.writer, core.damage.get()) else { return Ok(false) };
         let maintenance = Maintenance::new(core, writer, self.writeback.as_ref());
-        maintenance.run(&mut self.pin_cleanup, std::mem::take(&mut self.chunks_owed), is_quiet)
+        maintenance.run(&mut self.pin_cleanup, std::mem::take(&mut self.chunks_owed), traffic)
     }
 
     /// Flushes and stops. A damaged state is marked instead, and its files stay as they are.
@@ -275,7 +290,13 @@ impl Flusher {
             Ok(_) | Err(StateError::DiskFull(_)) => Ok(()),
             Err(error) => Err(error),
         };
-        let flushed = self.flush_all(core).and_then(|()| self.writer.iter().try_for_each(copy_wal));
+        let flushed = self.flush_all(core).and_then(|()| {
+            core.files.write_upkeep(&core.upkeep);
+            match self.maintain(core, Traffic::Closing) {
+                Ok(_) | Err(StateError::DiskFull(_)) => self.writer.iter().try_for_each(copy_wal),
+                Err(error) => Err(error),
+            }
+        });
         if let Err(error) = &flushed {
             self.failed(core, "the last flush failed", error);
         }

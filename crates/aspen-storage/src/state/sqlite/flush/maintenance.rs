@@ -27,6 +27,15 @@ pub(super) fn chunks_owed(layer: &Layer) -> usize {
     2 * layer.changes() / CHUNK_ROWS as usize + 2 * layer.bytes() / CHUNK_BYTES + 1
 }
 
+/// What else the flush thread has to do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Traffic {
+    Busy,
+    Quiet,
+    /// A process that lives for seconds has no other time for maintenance.
+    Closing,
+}
+
 pub(super) struct Maintenance<'a> {
     pub(super) core: &'a StateCore,
     pub(super) writer: &'a Connection,
@@ -49,7 +58,7 @@ impl<'a> Maintenance<'a> {
         &self,
         pin_cleanup: &mut PinCleanup,
         owed: usize,
-        is_quiet: bool,
+        traffic: Traffic,
     ) -> Result<bool, StateError> {
         let Self { core, writer, .. } = *self;
         if !self.has_room()? {
@@ -60,15 +69,15 @@ impl<'a> Maintenance<'a> {
             .in_chunks(owed, || compact_chunk(writer, &self.keys, horizon, &pins))?
             | self.in_chunks(owed, || ended_leases::compact_chunk(writer, horizon, &pins))?
             | self.in_chunks(owed, || pin_cleanup.chunk(writer, &pins))?
-            | self.maintain_runs(horizon, owed, is_quiet)?
-            | self.in_chunks(0, || Ok(vacuum_chunk(writer)? > 0))?;
+            | self.maintain_runs(horizon, owed, traffic)?
+            | self.in_chunks(0, || Ok(vacuum_chunk(writer, core.space.unused_bytes_max())? > 0))?;
         let size = size_of_body(writer)?;
         *core.size.lock() = size;
         let database = core.body().path;
         // The file keeps its length until a checkpoint.
         let is_oversized = database.metadata().is_ok_and(|file| file.len() > size.total_bytes);
         let is_long = is_wal_long(&database);
-        let shrinks = is_quiet && is_long && !has_more;
+        let shrinks = traffic == Traffic::Quiet && is_long && !has_more;
         if shrinks || is_oversized {
             self.restart_wal(shrinks)?;
         }
@@ -83,6 +92,10 @@ impl<'a> Maintenance<'a> {
 
     /// Runs a checkpoint if one is due.
     pub(super) fn keep_wal_short(&self) -> Result<(), StateError> {
+        self.core.sample_space();
+        if self.core.space.is_wal_too_long() {
+            return self.restart_wal(true);
+        }
         let pages = wal_pages(self.writer)?;
         let memtables = self.core.throttle.lock().flushed_memtables;
         if is_checkpoint_due(pages, memtables) {
@@ -92,7 +105,7 @@ impl<'a> Maintenance<'a> {
         Ok(())
     }
 
-    fn restart_wal(&self, shrinks: bool) -> Result<(), StateError> {
+    pub(super) fn restart_wal(&self, shrinks: bool) -> Result<(), StateError> {
         self.core.throttle.lock().note_checkpoint();
         let copy = || checkpoint(self.writer, !self.core.has_long_reader());
         let is_copied = match self.writeback.map_or_else(copy, |writeback| writeback.spread(copy)) {
@@ -106,6 +119,7 @@ impl<'a> Maintenance<'a> {
         if is_copied {
             restart_wal(self.writer, shrinks)?;
         }
+        self.core.sample_space();
         self.note_wal(wal_pages(self.writer)?, !is_copied);
         Ok(())
     }

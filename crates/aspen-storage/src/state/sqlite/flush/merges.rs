@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_core::Revision;
 
-use super::maintenance::Maintenance;
+use super::maintenance::{Maintenance, Traffic};
 use super::throttle::Activity;
 use super::write::in_transaction;
 use super::writeback::LARGE_TRANSACTION_BYTES;
@@ -25,7 +25,7 @@ impl Maintenance<'_> {
         &self,
         horizon: Revision,
         owed: usize,
-        is_quiet: bool,
+        traffic: Traffic,
     ) -> Result<bool, StateError> {
         let Some(runs) = self.keys.runs() else { return Ok(false) };
         let expired = ExpiredThrough(compacted_through(self.writer, horizon)?.get());
@@ -34,8 +34,7 @@ impl Maintenance<'_> {
             let release = || Runs::release(self.writer, expired).map_err(from_sql);
             if has_work { unsynced(self.writer, release).map(|()| true) } else { Ok(false) }
         })?;
-        let urgency = if is_quiet { Urgency::Idle } else { Urgency::Due };
-        match self.merge_all(runs, urgency, expired) {
+        match self.merge_all(runs, traffic, expired) {
             // The vacuum and the checkpoint may still make room.
             Err(error @ StateError::DiskFull(_)) => {
                 tracing::warn!(%error, group = %self.core.group, "merge failed; will retry");
@@ -50,15 +49,19 @@ impl Maintenance<'_> {
     fn merge_all(
         &self,
         runs: &Arc<Runs>,
-        urgency: Urgency,
+        traffic: Traffic,
         expired: ExpiredThrough,
     ) -> Result<(), StateError> {
         let mut bytes = 0;
         while self.has_room()? {
-            let yields = bytes >= STEP_BYTES || (bytes > 0 && self.core.has_flush_jobs());
-            let urgency = if yields { Urgency::Overdue } else { urgency };
+            let is_awaited = || traffic == Traffic::Closing || self.core.has_flush_jobs();
+            let urgency = match traffic {
+                _ if bytes >= STEP_BYTES || (bytes > 0 && is_awaited()) => Urgency::Overdue,
+                Traffic::Quiet => Urgency::Idle,
+                Traffic::Busy | Traffic::Closing => Urgency::Due,
+            };
             // A merge is written to the write-ahead log, and then to the database.
-            let room_bytes = self.core.files.free_bytes() / 2;
+            let room_bytes = self.core.space.free_bytes() / 2;
             let merge = self.reader(runs)?.next_merge(urgency, expired, room_bytes);
             let Some(merge) = merge.map_err(from_sql)? else { break };
             self.merge(runs, &merge)?;

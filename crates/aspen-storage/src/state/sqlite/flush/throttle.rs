@@ -9,7 +9,7 @@ use std::time::Duration;
 use aspen_core::runtime::{self, Instant};
 
 use super::sizing::WEIGHT_MIN;
-use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::core::{FlushProgress, StateCore};
 use crate::state::{StateError, WriteDelays};
 
 /// The schedule, as points of a memtable's fill and the time from which it is allowed, in expected
@@ -18,6 +18,10 @@ const SCHEDULE: [(f64, f64); 4] = [(0.15, 0.0), (0.7, 1.0), (0.85, 1.75), (1.0, 
 
 /// The fill from which a throttled memtable is flushed as soon as the flush thread can take it.
 const FILL_MIN: f64 = 0.5;
+
+/// How many memtables are held while flushes fail. A start on a full disk must be able to replay
+/// the two that a crash has lost, with the entries that overfilled them.
+const REPLAY_FILL: f64 = 2.5;
 
 /// Limits what one stall of the disk adds to the expected duration.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(20);
@@ -150,12 +154,18 @@ fn scheduled_for_wal(fill: f64, used: f64) -> f64 {
 /// Waits until more entries may be applied.
 pub(crate) async fn admit(core: &StateCore) -> Result<(), StateError> {
     let mut progress = core.progress.subscribe();
-    while !progress.borrow_and_update().closed {
+    loop {
+        let FlushProgress { closed, failing, .. } = *progress.borrow_and_update();
+        if closed {
+            return Err(core.why_stopped());
+        }
         let (fill, is_flushing) = {
             let head = core.head.read();
             // A queued layer is the first part of the same memtable.
             let queued = head.queued.as_ref().map_or(0.0, |queued| core.fill(&queued.layer));
-            (core.fill(&head.active) + queued, head.frozen.is_some())
+            let fill = core.fill(&head.active) + queued;
+            let frozen = head.frozen.as_ref().map_or(0.0, |frozen| core.fill(&frozen.layer));
+            (if failing { (fill + frozen) / REPLAY_FILL } else { fill }, head.frozen.is_some())
         };
         let began = runtime::now();
         let delay = core.throttle.lock().delay(fill, is_flushing, began);
@@ -163,7 +173,6 @@ pub(crate) async fn admit(core: &StateCore) -> Result<(), StateError> {
         let _ = runtime::timeout(delay, progress.changed()).await;
         core.throttle.lock().note_delay(cause, began, runtime::now());
     }
-    Err(core.why_stopped())
 }
 
 #[cfg(test)]

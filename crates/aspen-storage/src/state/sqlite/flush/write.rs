@@ -22,6 +22,15 @@ const UNDO_ROWS_MAX: usize = 128 * 1024;
 /// Returns a key's newest version in the body if it is in memory, to spare the lookup.
 pub(crate) type Known<'a> = dyn Fn(&Key) -> Option<Version> + 'a;
 
+/// How undo rows get the values that a layer replaces.
+#[derive(Clone, Copy)]
+pub(crate) enum OldValues<'a> {
+    /// They are copied, unless a large flush finds them in a base.
+    Copy(&'a Known<'a>),
+    /// They stay in their runs, so that deletes need little space.
+    LeaveInPlace,
+}
+
 /// Writes a layer, its registers and sessions in one transaction. A failure leaves the body as it
 /// was; a layer that is there already is skipped: written twice, its undo history would lead back
 /// to itself.
@@ -29,13 +38,13 @@ pub(crate) fn write_frozen(
     connection: &Connection,
     keys: &KeyLayout,
     frozen: &FrozenLayer,
-    known: &Known<'_>,
+    old: OldValues<'_>,
 ) -> Result<(), StateError> {
     in_transaction(connection, || {
         if Registers::load(connection)?.applied == frozen.registers.applied {
             return Ok(());
         }
-        write_layer(connection, keys, frozen, known)?;
+        write_layer(connection, keys, frozen, old)?;
         store_sessions(connection, &frozen.sessions)?;
         store_leases(connection, &frozen.leases)?;
         ended_leases::store(connection, &frozen.ended, frozen.registers.revision)?;
@@ -77,11 +86,18 @@ fn write_layer(
     connection: &Connection,
     keys: &KeyLayout,
     frozen: &FrozenLayer,
-    known: &Known<'_>,
+    old: OldValues<'_>,
 ) -> Result<(), StateError> {
     let Registers { revision, horizon, pins, .. } = &frozen.registers;
-    let (rows, keys) =
+    let (rows, mut keys) =
         (RowWriter::new(connection)?, keys.writer(connection, frozen.layer.keys.len())?);
+    let known: &Known<'_> = match old {
+        OldValues::Copy(known) => known,
+        OldValues::LeaveInPlace => {
+            keys.leave_values_in_place();
+            &|_| None
+        }
+    };
     let mut writer =
         LayerWriter { rows, keys, known, floor: pins.floor(*horizon), undo: Vec::new() };
     for (key, chain) in &frozen.layer.keys {

@@ -13,6 +13,8 @@ use crate::early_writeback::write_back;
 use crate::state::StateError;
 use crate::state::error::from_io;
 use crate::state::sqlite::checksums::wal;
+use crate::state::sqlite::core::StateCore;
+use crate::sync_mark::SyncMark;
 
 /// The interval between syncs. Shorter spreads the writes better; longer spares syncs, which others
 /// wait for too.
@@ -32,17 +34,19 @@ const STEP_BYTES: usize = 2 * 1024 * 1024;
 pub(crate) struct Writeback {
     database: File,
     log: File,
+    mark: SyncMark,
 }
 
 impl Writeback {
     /// Opens the files beside an open connection. Close them with the writing connection: closing a
     /// file releases every lock that the process has on it, and these locks keep other programs
     /// from writing.
-    pub(crate) fn open(database: &Path) -> Result<Self, StateError> {
+    pub(crate) fn open(core: &StateCore) -> Result<Self, StateError> {
+        let database = &core.body().path;
         let open = |path: &Path| File::open(path).map_err(|error| from_io(path, &error));
         // The log first: were it missing, the database's file would be closed again.
         let log = open(&wal::path_of(database))?;
-        Ok(Self { database: open(database)?, log })
+        Ok(Self { database: open(database)?, log, mark: core.files.sync_mark() })
     }
 
     /// Runs work that writes much, and syncs meanwhile what it has written.
@@ -67,15 +71,20 @@ impl Writeback {
         let start = wal_bytes()?;
         without_sync(writer, transaction)?;
         for offset in (start..wal_bytes()?).step_by(STEP_BYTES) {
-            write_back(&self.log, offset..offset + STEP_BYTES as u64);
+            self.note(write_back(&self.log, offset..offset + STEP_BYTES as u64));
         }
         // This commit syncs the log.
         wal::unseal(writer)
     }
 
-    /// A failure is ignored here: the sync that must make the data durable reports it again.
     fn sync(&self) {
-        let _ = self.log.sync_data();
-        let _ = self.database.sync_data();
+        self.note(self.log.sync_data().and(self.database.sync_data()));
+    }
+
+    /// SQLite's next sync reports a failure again, but only if the process lives until then.
+    fn note(&self, synced: std::io::Result<()>) {
+        if synced.is_err() && !self.mark.is_bad() {
+            self.mark.set_bad();
+        }
     }
 }

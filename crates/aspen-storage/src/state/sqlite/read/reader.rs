@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use aspen_core::{Key, ReadBytes, Revision, ScanPage, ScanRequest, runtime};
+use aspen_core::{Key, KeyValue, ReadBytes, Revision, ScanPage, ScanRequest, runtime};
 use rusqlite::Connection;
 use tokio::sync::mpsc;
 
@@ -25,6 +25,10 @@ const QUEUE_MAX: usize = 1024;
 /// Jobs that share one read transaction: enough to make its cost negligible, few enough that the
 /// write-ahead log can soon be checkpointed past it.
 const BATCH_MAX: usize = 64;
+
+/// A job that has read this much puts off its further requests, so that its memory is bounded.
+const JOB_BYTES: usize = 1024 * 1024;
+const PUT_OFF: &str = "the read was put off";
 
 /// How many times a read starts again on a newer file before it fails.
 const REPLACEMENTS_MAX: usize = 4;
@@ -72,7 +76,7 @@ impl Reader {
         }
         // Point reads go first: they are short, a page may be long.
         self.keys(keys);
-        for (request, at, reply) in pages {
+        for (request, at, reply) in pages.into_iter().filter(|(.., reply)| !reply.is_closed()) {
             let page = self.with_view(|core, view| read_page(core, view, &request, at));
             // The caller may have gone.
             let _ = reply.send(page);
@@ -172,17 +176,27 @@ fn fits_a_block(found: &KeyResult) -> bool {
     matches!(found, Ok(Some(entry)) if entry.len_bytes() <= schema::INLINE_BYTES_MAX)
 }
 
+/// Returns whether a request was left for another job.
+pub(crate) fn is_put_off<T>(result: &Result<T, StateError>) -> bool {
+    matches!(result, Err(StateError::Stopped(why)) if why == PUT_OFF)
+}
+
 /// Looks up the keys of a job. Once a request has failed, usually at its byte limit, its remaining
 /// keys fail without a lookup.
 fn read_keys(core: &StateCore, view: &BodyView<'_>, job: &KeysJob) -> Vec<KeyResult> {
     let mut requests: Vec<Result<ReadBytes, StateError>> =
         job.found.iter().cloned().map(Ok).collect();
+    let (mut job_bytes, mut current) = (0, 0);
     let read = |it: &KeyLookup| {
         let request = &mut requests[it.request];
+        if std::mem::replace(&mut current, it.request) != it.request && job_bytes >= JOB_BYTES {
+            *request = Err(StateError::Stopped(PUT_OFF.to_owned()));
+        }
         let bytes = request.as_mut().map_err(|error| error.clone())?;
         let result = core.disk_waits.time(|| read_key(view, it, bytes));
-        if let Err(error) = &result {
-            *request = Err(error.clone());
+        match &result {
+            Ok(found) => job_bytes += found.as_ref().map_or(0, KeyValue::len_bytes),
+            Err(error) => *request = Err(error.clone()),
         }
         result
     };

@@ -24,7 +24,7 @@ const JOIN_BYTES: u64 = SEGMENT_BYTES / 4;
 
 /// A merge that frees nothing yet must leave this much room. On a disk that is nearly full, deletes
 /// would otherwise take the last of it.
-const SPARE_BYTES: u64 = 128 << 20;
+const SPARE_BYTES: u64 = if cfg!(madsim) { 4 << 20 } else { 128 << 20 };
 
 /// How urgent a merge must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

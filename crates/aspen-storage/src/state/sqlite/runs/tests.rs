@@ -49,11 +49,11 @@ impl Store {
     fn write(&self, batch: &Model, keeps: bool) -> Vec<KeptValue> {
         let (mut writer, mut kept) = (BatchWriter::new(self.reader()), Vec::new());
         for (key, (sequence, value)) in batch {
-            let found = writer.reader().get(key, |it| Ok((it.value, it.is_in_base))).unwrap();
-            if let (true, Some((place, true))) = (keeps, found) {
+            let found = writer.reader().get(key, |it| Ok(it.value)).unwrap();
+            if let Some(place) = found.filter(|_| keeps) {
                 let value = self.model[key].1.clone().unwrap_or_default();
                 kept.push(KeptValue { until: self.sequence, place, value });
-                writer.keep(key, self.sequence);
+                writer.keep(key, place, self.sequence).unwrap();
             }
             let attributes = value.as_deref().map(attributes);
             let record = Record { key, sequence: *sequence, attributes };

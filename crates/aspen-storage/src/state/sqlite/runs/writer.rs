@@ -1,23 +1,25 @@
 //! The writing of a sorted batch, as one new run in each segment that it touches.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use rusqlite::Result;
 
-use super::block::Record;
-use super::kept;
+use super::block::{Record, ValuePlace};
+use super::encoding::Malformed;
 use super::manifest::{Run, RunSize};
 use super::policy::SEGMENT_BYTES;
 use super::reader::RunReader;
 use super::run_writer::RunWriter;
+use super::{BlockId, kept};
 
 pub(crate) struct BatchWriter<'c> {
     reader: RunReader<'c>,
     open: Option<OpenRun<'c>>,
     added: Vec<Run>,
-    /// The places of the segments whose bases are to be kept, and until when.
-    kept: BTreeMap<usize, u64>,
+    /// The runs that are to be kept, and until when.
+    kept: BTreeMap<BlockId, (Arc<Run>, u64)>,
 }
 
 struct OpenRun<'c> {
@@ -59,18 +61,21 @@ impl<'c> BatchWriter<'c> {
         self.open.insert(open).writer.push(record, value)
     }
 
-    /// Keeps the values in the base of a key's segment readable by their places, until a sequence
-    /// number has expired.
-    pub(crate) fn keep(&mut self, key: &[u8], until: u64) {
-        let kept = self.kept.entry(self.reader.snapshot.manifest.segment_of(key)).or_default();
+    /// Keeps the run with a key's value readable by its places, until a sequence number has
+    /// expired.
+    pub(crate) fn keep(&mut self, key: &[u8], value: ValuePlace, until: u64) -> Result<()> {
+        let manifest = &self.reader.snapshot.manifest;
+        let mut runs = manifest.segments[manifest.segment_of(key)].runs.iter();
+        let run = runs.find(|run| run.blocks().contains(&value.block())).ok_or(Malformed)?;
+        let (_, kept) = self.kept.entry(run.id()).or_insert_with(|| (run.clone(), until));
         *kept = until.max(*kept);
+        Ok(())
     }
 
     pub(crate) fn finish(mut self) -> Result<()> {
         self.open.take().into_iter().try_for_each(|open| self.close(open))?;
-        for (place, until) in self.kept {
-            let base = &self.reader.snapshot.manifest.segments[place].runs[0];
-            kept::keep(self.reader.connection, base, until)?;
+        for (run, until) in self.kept.values() {
+            kept::keep(self.reader.connection, run, *until)?;
         }
         if self.added.is_empty() { Ok(()) } else { self.reader.replace_runs(&[], self.added) }
     }

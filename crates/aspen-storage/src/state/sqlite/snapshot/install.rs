@@ -119,7 +119,7 @@ pub(crate) fn load(
     let loader = Loader::new(&connection, &KeyLayout::new(format), reader.format(), registers)?;
     // It outlives the connection, whose locks would end with it.
     let file = File::open(building).map_err(|error| from_io(building, &error))?;
-    loader.rows(&mut reader, &file)?.store(&connection)?;
+    loader.rows(&mut reader, GrowingFile::new(&file, building))?.store(&connection)?;
     load_leases(&connection, header.lease_grants)?;
     FaultPoint::InstallLoaded.reach();
     finish(connection, building)?;
@@ -264,10 +264,13 @@ impl<'c> Loader<'c> {
     }
 
     /// Loads every row. What belongs to the registers comes back in them.
-    fn rows(mut self, reader: &mut SnapshotReader, file: &File) -> Result<Registers, StateError> {
-        let mut file = GrowingFile::new(file);
+    fn rows(
+        mut self,
+        reader: &mut SnapshotReader,
+        mut file: GrowingFile<'_>,
+    ) -> Result<Registers, StateError> {
         while let Some(row) = reader.next_row()? {
-            file.note_written(row.len());
+            file.note_written(row.len())?;
             let row = SnapshotRow::decode(row)?;
             if row.section() < self.section {
                 return Err(malformed("out of order"));

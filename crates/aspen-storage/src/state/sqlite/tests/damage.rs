@@ -219,6 +219,33 @@ async fn a_bad_query_is_no_damage() {
 }
 
 #[tokio::test]
+async fn only_reading_every_page_lifts_the_mark_of_a_failed_read() {
+    for (reason, is_flipped, is_lifted) in [
+        ("sqlite: database disk image is malformed", false, true),
+        ("a page does not match its checksum", true, false),
+        ("it differs from the other replicas at index 7", false, false),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let machine = open(dir.path());
+        fill(&machine, 200).await;
+        machine.close().await.unwrap();
+        let mut database = fs::read(dir.path().join(DATABASE)).unwrap();
+        database[9_000] ^= u8::from(is_flipped);
+        fs::write(dir.path().join(DATABASE), database).unwrap();
+        fs::write(dir.path().join("damaged"), reason).unwrap();
+
+        assert_eq!(check_dir(dir.path()).unwrap().is_empty(), is_lifted, "{reason}");
+        let clear = |purged| crate::state::clear_passed_damage(dir.path(), GROUP, purged).unwrap();
+        assert!(
+            !clear(Some(aspen_core::LogIndex::new(1_000))),
+            "the log cannot bring it up to date"
+        );
+        assert_eq!(clear(None), is_lifted);
+        assert_eq!(dir.path().join("damaged").exists(), !is_lifted);
+    }
+}
+
+#[tokio::test]
 async fn a_damaged_state_stays_closed_until_it_is_rebuilt() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (machine, peer) = (open(dir.path()), open(peer_dir.path()));

@@ -11,7 +11,7 @@ use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal;
-use crate::state::sqlite::flush::write::write_frozen;
+use crate::state::sqlite::flush::write::{OldValues, write_frozen};
 use crate::state::sqlite::head::layers::{FrozenLayer, Layer};
 use crate::state::sqlite::read::view::BodyView;
 use crate::state::sqlite::snapshot::install::finish;
@@ -52,7 +52,7 @@ fn a_flush_that_does_not_fit_changes_nothing_and_succeeds_later() {
     assert_eq!(full, 60);
     let frozen = frozen(2_000);
     for _ in 0..3 {
-        let result = write_frozen(&connection, &keys, &frozen, &|_| None);
+        let result = write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None));
         assert!(matches!(result, Err(StateError::DiskFull(_))), "{result:?}");
         assert!(connection.is_autocommit());
         assert_eq!(Registers::load(&connection).unwrap(), Registers::default());
@@ -65,7 +65,7 @@ fn a_flush_that_does_not_fit_changes_nothing_and_succeeds_later() {
         );
     }
     connection.query_row("PRAGMA max_page_count = 100000", [], |_| Ok(())).unwrap();
-    write_frozen(&connection, &keys, &frozen, &|_| None).unwrap();
+    write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None)).unwrap();
     assert_eq!(Registers::load(&connection).unwrap(), frozen.registers);
 }
 
@@ -74,8 +74,8 @@ fn a_layer_written_twice_is_written_once() {
     let dir = tempfile::tempdir().unwrap();
     let (connection, keys) = (database(dir.path()), KeyLayout::new(StateFormat::SortedRuns));
     let frozen = frozen(10);
-    write_frozen(&connection, &keys, &frozen, &|_| None).unwrap();
-    write_frozen(&connection, &keys, &frozen, &|_| None).unwrap();
+    write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None)).unwrap();
+    write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None)).unwrap();
     let view = BodyView::begin(&connection, &keys).unwrap();
     assert_eq!(view.at(key(3).as_bytes(), Revision::ZERO).unwrap(), None);
     assert!(view.at(key(3).as_bytes(), Revision::new(1)).unwrap().is_some());

@@ -85,15 +85,16 @@ impl KeyReader for KeysInRuns<'_> {
 
 pub(super) struct KeysIntoRuns<'c> {
     writer: BatchWriter<'c>,
-    /// Whether undo rows may refer to values, instead of copying them.
-    keeps_runs: bool,
+    /// Whether undo rows may refer to values in bases, instead of copying them.
+    keeps_bases: bool,
+    keeps_all_runs: bool,
     attributes: Vec<u8>,
 }
 
 impl<'c> KeysIntoRuns<'c> {
     pub(super) fn new(writer: BatchWriter<'c>, keys: usize) -> rusqlite::Result<Self> {
-        let keeps_runs = keys >= KEEPING_KEYS_MIN && writer.reader().may_keep_more()?;
-        Ok(Self { writer, keeps_runs, attributes: Vec::new() })
+        let keeps_bases = keys >= KEEPING_KEYS_MIN && writer.reader().may_keep_more()?;
+        Ok(Self { writer, keeps_bases, keeps_all_runs: false, attributes: Vec::new() })
     }
 }
 
@@ -104,7 +105,9 @@ impl KeyWriter for KeysIntoRuns<'_> {
         let found = self.writer.reader().get(key, read).map_err(from_sql)?;
         let Some((mut version, is_in_base)) = found else { return Ok(None) };
         match version.content {
-            Content::InRun(_) if is_in_base && self.keeps_runs => self.writer.keep(key, at.get()),
+            Content::InRun(place) if self.keeps_all_runs || (is_in_base && self.keeps_bases) => {
+                self.writer.keep(key, place, at.get()).map_err(from_sql)?;
+            }
             Content::InRun(place) => {
                 version.content =
                     Content::Inline(self.writer.reader().value(place).map_err(from_sql)?);
@@ -112,6 +115,10 @@ impl KeyWriter for KeysIntoRuns<'_> {
             _ => {}
         }
         Ok(Some(version))
+    }
+
+    fn leave_values_in_place(&mut self) {
+        self.keeps_all_runs = true;
     }
 
     fn put(&mut self, key: &[u8], version: &StoredVersion) -> Result<(), StateError> {

@@ -1,0 +1,65 @@
+//! A state's share of the free disk space. Its memtable, write-ahead log and free pages all
+//! shrink with that space, so it can keep working on the little that a full disk has left.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use crate::state::sqlite::body::schema::INLINE_BYTES_MAX;
+use crate::state::sqlite::checksums::wal::FRAME_BYTES;
+use crate::state::sqlite::core::StateCore;
+
+/// A flush writes a memtable twice, and may add a copy of each value that it replaces.
+const FLUSH_AMPLIFICATION: u64 = 4;
+
+/// Smaller memtables and write-ahead logs would only cost syncs.
+const STEP_BYTES_MIN: u64 = 16 * FRAME_BYTES as u64;
+
+/// The flush thread's last measurements.
+pub(crate) struct SpaceSample {
+    free_bytes: AtomicU64,
+    wal_file_bytes: AtomicU64,
+}
+
+impl SpaceSample {
+    pub(crate) fn new(free_bytes: u64) -> Self {
+        Self { free_bytes: free_bytes.into(), wal_file_bytes: 0.into() }
+    }
+
+    pub(super) fn free_bytes(&self) -> u64 {
+        self.free_bytes.load(Relaxed)
+    }
+
+    /// Returns the size at which a memtable is flushed even if it is not full.
+    pub(crate) fn memtable_bytes_max(&self) -> u64 {
+        (self.free_bytes() / 16).max(STEP_BYTES_MIN)
+    }
+
+    pub(super) fn is_wal_too_long(&self) -> bool {
+        self.wal_file_bytes.load(Relaxed) > (self.free_bytes() / 8).max(STEP_BYTES_MIN)
+    }
+
+    /// Returns how much of the database may stay unused.
+    pub(super) fn unused_bytes_max(&self) -> u64 {
+        self.free_bytes() / 64
+    }
+
+    /// Returns whether there is room to copy the values of so many keys into the history.
+    pub(super) fn may_copy(&self, keys: usize) -> bool {
+        (keys * INLINE_BYTES_MAX) as u64 <= (self.free_bytes() / 8).max(STEP_BYTES_MIN)
+    }
+}
+
+impl StateCore {
+    /// Blocks on the file system.
+    pub(crate) fn sample_space(&self) {
+        let wal = crate::state::sqlite::checksums::wal::path_of(&self.body().path);
+        self.space.wal_file_bytes.store(wal.metadata().map_or(0, |file| file.len()), Relaxed);
+        self.space.free_bytes.store(self.files.free_bytes(), Relaxed);
+    }
+
+    /// See [`crate::StateMachine::owed_bytes`].
+    pub(crate) fn owed_bytes(&self) -> u64 {
+        // The memtable first, because a flush moves bytes from there to the write-ahead log.
+        let memtable = self.head.read().bytes() as u64;
+        FLUSH_AMPLIFICATION * memtable + self.space.wal_file_bytes.load(Relaxed)
+    }
+}

@@ -1,0 +1,97 @@
+//! A node with the budget that it gets in a container of 512 MiB, under requests for large values.
+
+use std::path::PathBuf;
+
+use aspen_client::Client;
+use aspen_core::{Key, KeyRange, KeyValueStore, ReadError, ScanRequest, Value};
+use aspen_tests::{ProcessCluster, skip};
+use futures_util::future::{join, join_all};
+
+const CONTAINER_BYTES: u64 = 512 << 20;
+const VALUES: u64 = 80;
+
+fn key(number: u64) -> Key {
+    Key::try_from(format!("photo/{:03}", number % VALUES).as_str()).unwrap()
+}
+
+/// Returns a node and its process id.
+async fn start() -> (ProcessCluster, String) {
+    let budget = (CONTAINER_BYTES / 4).to_string();
+    let mut cluster =
+        ProcessCluster::new(move |_| vec!["--memory-bytes-max".into(), budget.clone()]);
+    cluster.launch(1).await;
+    let pid = std::fs::read_to_string(cluster.node_directory(1).join("lock")).unwrap();
+    (cluster, pid.trim().to_owned())
+}
+
+/// Asks for 1.5 GB at once. Each request succeeds or is refused as overloaded.
+async fn read_far_too_much(cluster: &ProcessCluster) {
+    let clients: Vec<Client> = join_all((0..3).map(|_| cluster.client())).await;
+    for number in 0..VALUES {
+        clients[0].set(key(number), Value::new(vec![7; 1_000_000]).unwrap()).await.unwrap();
+    }
+    let client = |number: u64| &clients[number as usize % clients.len()];
+    let scan = |number| async move {
+        let range = KeyRange::from_key(key(number % 70).into_bytes());
+        client(number).scan(ScanRequest::new(range)).await.map(drop)
+    };
+    let get = |number| async move { client(number).get(key(number)).await.map(drop) };
+    let (scans, gets) = join(join_all((0..200).map(scan)), join_all((0..500).map(get))).await;
+    for results in [scans, gets] {
+        assert!(results.iter().any(Result::is_ok));
+        let is_overload =
+            |error: &ReadError| matches!(error, ReadError::Overloaded(_) | ReadError::Timeout(_));
+        let other = results.into_iter().filter_map(Result::err).find(|it| !is_overload(it));
+        assert!(other.is_none(), "{other:?}");
+    }
+    let fresh = cluster.client().await;
+    assert!(fresh.get(key(0)).await.unwrap().is_some());
+    join_all(clients.iter().chain([&fresh]).map(Client::close)).await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn process_concurrent_reads_of_large_values_stay_within_the_memory() {
+    let (cluster, pid) = start().await;
+    read_far_too_much(&cluster).await;
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+    let peak_kib: u64 = peak.unwrap().trim().parse().unwrap();
+    assert!(peak_kib << 10 < CONTAINER_BYTES, "the node took {peak_kib} KiB");
+}
+
+/// A cgroup that this test has created.
+struct MemoryCgroup(PathBuf);
+
+impl MemoryCgroup {
+    fn create() -> std::io::Result<Self> {
+        let own = std::fs::read_to_string("/proc/self/cgroup")?;
+        let (parent, limit) = match own.lines().find_map(|line| line.split_once(":memory:/")) {
+            Some((_, path)) => (format!("memory/{path}"), "memory.limit_in_bytes"),
+            None => (String::new(), "memory.max"),
+        };
+        let path = PathBuf::from(format!("/sys/fs/cgroup/{parent}/aspen-{}", std::process::id()));
+        std::fs::create_dir(&path)?;
+        let cgroup = Self(path);
+        std::fs::write(cgroup.0.join(limit), CONTAINER_BYTES.to_string()).map(|()| cgroup)
+    }
+}
+
+impl Drop for MemoryCgroup {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir(&self.0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to create a cgroup"]
+async fn process_a_node_is_not_killed_in_a_small_container() {
+    let cgroup = match MemoryCgroup::create() {
+        Ok(cgroup) => cgroup,
+        Err(error) => return skip("cgroups", &error.to_string()),
+    };
+    let (mut cluster, pid) = start().await;
+    std::fs::write(cgroup.0.join("cgroup.procs"), pid).unwrap();
+    read_far_too_much(&cluster).await;
+    cluster.terminate(1).await;
+}
