@@ -16,6 +16,8 @@ async fn write_rounds(store: &RedbLogStore, rounds: std::ops::Range<u64>) {
             log.append(records(round * 10..(round + 1) * 10)).await.unwrap();
             if round == 2 {
                 log.purge(LogIndex::new(4), Bytes::from_static(b"purged")).await.unwrap();
+                // A later removal would checkpoint the last write, which belongs in the journal.
+                remove_purged_rows(store).await;
             }
             log.save_vote(Bytes::from(format!("vote {round}"))).await.unwrap();
         }
