@@ -136,7 +136,7 @@ fn numbered(number: u64) -> Key {
 /// Puts keys as fast as it can until that is refused, and returns how many there are.
 async fn fill_with_keys(client: &Client) -> u64 {
     const BATCH: u64 = 1_000;
-    let value = Value::new(vec![7; 800]).unwrap();
+    let value = Value::new(vec![7; 400]).unwrap();
     for first in (0..).step_by(BATCH as usize) {
         let puts = (first..first + BATCH).map(|it| Operation::put(numbered(it), value.clone()));
         let put = client.write(WriteCommand::Batch { operations: puts.collect() });
@@ -157,6 +157,7 @@ fn process_deleting_leads_out_of_a_disk_that_the_nodes_have_filled() {
         cluster.launch(3).await;
         let client = cluster.client().await;
         let keys = fill_with_keys(&client).await;
+        // More than one delete may remove. How many fit depends on how fast the logs are purged.
         assert!(keys > 100_000, "only {keys} keys fit");
 
         cluster.kill_all();
