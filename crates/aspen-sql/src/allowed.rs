@@ -216,7 +216,7 @@ mod tests {
     fn every_allowed_function_exists() {
         let connection = rusqlite::Connection::open_in_memory().unwrap();
         super::super::run::configure(&connection).unwrap();
-        super::super::percentile::register(&connection, None).unwrap();
+        super::super::percentile::register(&connection).unwrap();
         let mut find = connection.prepare("SELECT 1 FROM pragma_function_list WHERE name = ?");
         let is_missing = |name: &&&str| !find.as_mut().unwrap().exists([name]).unwrap();
         assert_eq!(FUNCTIONS.iter().filter(is_missing).collect::<Vec<_>>(), [""; 0].each_ref());

@@ -5,6 +5,7 @@
 
 mod allowed;
 mod errors;
+mod heap;
 mod math;
 mod percentile;
 mod permits;
@@ -22,6 +23,7 @@ pub use sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 #[doc(hidden)]
 pub mod local {
     pub use crate::errors::{SqliteFailure, store_error};
+    pub use crate::heap::count_query_memory;
     pub use crate::permits::{QueryPermit, QueryPermits, closed};
     pub use crate::run::{answer, configure};
     pub use crate::sharded::ShardState;

@@ -2,20 +2,15 @@
 //!
 //! Unlike SQLite's own, these accept text that consists of a number, because `kv.value` is text.
 
-use std::sync::Arc;
-
-use aspen_core::memory::{MemoryPool, ReservedMemory};
 use rusqlite::functions::{Aggregate, Context, WindowAggregate};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Error};
 
+use super::heap;
 use super::math::{PURE, real};
 
 /// How many values one call may hold in memory, at 8 bytes each.
 const PERCENTILE_VALUES_MAX: usize = 10_000_000;
-
-/// Memory is reserved for this many values at a time.
-const RESERVED_VALUES: usize = 16 * 1024;
 
 const NO_MEMORY: &str =
     "the values do not fit into the node's memory (memory_bytes_max); aggregate fewer rows";
@@ -37,21 +32,11 @@ const FUNCTIONS: [Percentile; 4] = [
 ];
 
 /// Adds the functions to a connection, as aggregates and as window functions.
-pub(super) fn register(
-    connection: &Connection,
-    memory: Option<&Arc<MemoryPool>>,
-) -> rusqlite::Result<()> {
+pub(super) fn register(connection: &Connection) -> rusqlite::Result<()> {
     FUNCTIONS.into_iter().try_for_each(|function| {
         let arguments = if function.scale.is_some() { 2 } else { 1 };
-        let counted = CountedPercentile { function, memory: memory.cloned() };
-        connection.create_window_function(function.name, arguments, PURE, counted)
+        connection.create_window_function(function.name, arguments, PURE, function)
     })
-}
-
-/// A function whose values count towards a pool.
-struct CountedPercentile {
-    function: Percentile,
-    memory: Option<Arc<MemoryPool>>,
 }
 
 /// The values of a group or window frame.
@@ -60,7 +45,12 @@ struct Sample {
     values: Vec<f64>,
     /// Whether `values` is kept sorted, which starts with a window's first result.
     is_sorted: bool,
-    reserved: Vec<ReservedMemory>,
+}
+
+impl Drop for Sample {
+    fn drop(&mut self) {
+        heap::charge(-(self.values.capacity() * size_of::<f64>()).cast_signed());
+    }
 }
 
 impl Sample {
@@ -97,25 +87,26 @@ impl Percentile {
     }
 }
 
-impl Aggregate<Sample, Option<f64>> for CountedPercentile {
+impl Aggregate<Sample, Option<f64>> for Percentile {
     fn init(&self, call: &mut Context<'_>) -> rusqlite::Result<Sample> {
-        let (fraction, values, reserved) = (self.function.fraction(call)?, Vec::new(), Vec::new());
-        Ok(Sample { fraction, values, is_sorted: false, reserved })
+        Ok(Sample { fraction: self.fraction(call)?, values: Vec::new(), is_sorted: false })
     }
 
     fn step(&self, call: &mut Context<'_>, sample: &mut Sample) -> rusqlite::Result<()> {
-        if self.function.fraction(call)? != sample.fraction {
-            return Err(self.function.error("the second argument must be the same for every row"));
+        if self.fraction(call)? != sample.fraction {
+            return Err(self.error("the second argument must be the same for every row"));
         }
-        let Some(value) = self.function.input(call)? else { return Ok(()) };
+        let Some(value) = self.input(call)? else { return Ok(()) };
         if sample.values.len() == PERCENTILE_VALUES_MAX {
-            return Err(self.function.error(&format!("more than {PERCENTILE_VALUES_MAX} values")));
+            return Err(self.error(&format!("more than {PERCENTILE_VALUES_MAX} values")));
         }
-        if let Some(memory) = &self.memory
-            && sample.values.len() == (sample.reserved.len() + 1) * RESERVED_VALUES
-        {
-            let reserved = memory.try_reserve(RESERVED_VALUES * size_of::<f64>());
-            sample.reserved.push(reserved.ok_or_else(|| self.function.error(NO_MEMORY))?);
+        let capacity = sample.values.capacity();
+        if sample.values.len() == capacity {
+            let more = capacity.max(4);
+            if !heap::charge((more * size_of::<f64>()).cast_signed()) {
+                return Err(self.error(NO_MEMORY));
+            }
+            sample.values.reserve_exact(more);
         }
         if sample.is_sorted {
             let (Ok(index) | Err(index)) = sample.search(value);
@@ -135,7 +126,7 @@ impl Aggregate<Sample, Option<f64>> for CountedPercentile {
     }
 }
 
-impl WindowAggregate<Sample, Option<f64>> for CountedPercentile {
+impl WindowAggregate<Sample, Option<f64>> for Percentile {
     fn value(&self, sample: Option<&mut Sample>) -> rusqlite::Result<Option<f64>> {
         let Some(sample) = sample.filter(|sample| !sample.values.is_empty()) else {
             return Ok(None);
@@ -145,12 +136,12 @@ impl WindowAggregate<Sample, Option<f64>> for CountedPercentile {
         let (below, above) = (sample.values[rank as usize], sample.values[rank.ceil() as usize]);
         // Halved first, so that the difference cannot overflow.
         let step = (above / 2.0 - below / 2.0) * rank.fract();
-        Ok(Some(if self.function.interpolates { below + 2.0 * step } else { below }))
+        Ok(Some(if self.interpolates { below + 2.0 * step } else { below }))
     }
 
     fn inverse(&self, call: &mut Context<'_>, sample: &mut Sample) -> rusqlite::Result<()> {
         sample.sort();
-        if let Some(Ok(index)) = self.function.input(call)?.map(|value| sample.search(value)) {
+        if let Some(Ok(index)) = self.input(call)?.map(|value| sample.search(value)) {
             sample.values.remove(index);
         }
         Ok(())

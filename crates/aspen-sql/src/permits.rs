@@ -9,6 +9,7 @@ use aspen_core::{ReadError, SqlError, runtime};
 use futures_util::future::{Either, OptionFuture, select};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::heap::PERMIT_BYTES;
 use crate::stop::StopSignal;
 
 /// How many queries of a group, or over all shards, run at once, each on a thread of its own. More
@@ -22,9 +23,8 @@ const SQL_WAITING_MAX: usize = 32;
 /// caller gets a timeout; the thread stays occupied until the function returns.
 const SQL_GRACE: Duration = Duration::from_millis(500);
 
-/// The memory of a query on one state: its page cache and a sorter. An outer one also reads ahead.
-const INNER_QUERY_BYTES: usize = 16 << 20;
-const OUTER_QUERY_BYTES: usize = 40 << 20;
+/// A query over several shards also reads ahead.
+const OUTER_QUERY_BYTES: usize = PERMIT_BYTES + (24 << 20);
 
 /// The limits on running and waiting queries.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl QueryPermits {
     async fn reserve(&self, account: &MemoryAccount) -> ReservedMemory {
         match self.is_outer {
             true => account.outer_queries.reserve(OUTER_QUERY_BYTES).await,
-            false => account.inner_queries.reserve(INNER_QUERY_BYTES).await,
+            false => account.inner_queries.reserve(PERMIT_BYTES).await,
         }
     }
 

@@ -12,6 +12,7 @@ use rusqlite::{Connection, Error, Row, Statement};
 
 use super::allowed::{self, Refused};
 use super::errors::{query_error, store_error};
+use super::heap::CountedHeap;
 use super::stop::StopSignal;
 use super::temporary_files::CountingThread;
 use super::views::Views;
@@ -63,6 +64,7 @@ pub(super) fn with_rows<T>(
     consume: impl FnOnce(Vec<String>, NextRow<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
     let _counting = CountingThread::new(stop.account().map(|it| it.temporary_files.clone()));
+    let _heap = CountedHeap::new(stop.account().map(|it| it.held.clone()));
     let refused = Refused::default();
     guard(&mut connection, views, &refused, stop).map_err(store_error)?;
     let failed = |error| query_error(error, &refused, stop);
@@ -136,7 +138,8 @@ pub fn configure(connection: &Connection) -> rusqlite::Result<()> {
     ] {
         connection.set_limit(limit, i32::try_from(max).unwrap_or(i32::MAX))?;
     }
-    math::register(connection)
+    math::register(connection)?;
+    percentile::register(connection)
 }
 
 /// Restricts the connection to SELECT over the views, within the time limit.
@@ -146,7 +149,6 @@ fn guard(
     refused: &Refused,
     stop: &StopSignal,
 ) -> rusqlite::Result<()> {
-    percentile::register(connection, stop.account().map(|account| &account.held))?;
     let stop = stop.clone();
     connection.progress_handler(STEPS_PER_LOOK, Some(move || stop.is_due()))?;
     connection.authorizer(Some(allowed::authorizer(views, refused.clone())))

@@ -31,6 +31,8 @@ pub mod state;
 mod sync_mark;
 
 #[doc(no_inline)]
+#[doc(hidden)]
+pub use aspen_sql::local::count_query_memory;
 pub use aspen_sql::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 pub use early_writeback::start_writeback;
 pub use log::{

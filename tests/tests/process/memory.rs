@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use aspen_client::Client;
-use aspen_core::{Key, KeyRange, KeyValueStore, ReadError, ScanRequest, Value};
+use aspen_core::{
+    Key, KeyRange, KeyValueStore, ReadError, ScanRequest, SqlQuery, SqlRequest, Value,
+};
 use aspen_tests::{ProcessCluster, skip};
 use futures_util::future::{join, join_all};
 
@@ -54,6 +56,30 @@ async fn read_far_too_much(cluster: &ProcessCluster) {
 async fn process_concurrent_reads_of_large_values_stay_within_the_memory() {
     let (cluster, pid) = start().await;
     read_far_too_much(&cluster).await;
+    require_within_container(&pid);
+}
+
+/// Each of these aggregates holds a value of 1 MB.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_query_that_needs_too_much_memory_fails_alone() {
+    let (cluster, pid) = start().await;
+    let client = cluster.client().await;
+    client.set(key(0), Value::new(vec![b'a'; 1_000_000]).unwrap()).await.unwrap();
+    let query = |count: usize| {
+        let maxima: Vec<String> =
+            (0..count).map(|it| format!("length(max(value || {it}))")).collect();
+        client.sql(SqlRequest::new(format!("SELECT {} FROM kv", maxima.join(" + "))))
+    };
+    let error = query(600).await.unwrap_err().to_string();
+    assert!(error.contains("memory_bytes_max"), "{error}");
+    query(20).await.unwrap();
+    require_within_container(&pid);
+    client.close().await;
+}
+
+#[cfg(target_os = "linux")]
+fn require_within_container(pid: &str) {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
     let peak_kib: u64 = peak.unwrap().trim().parse().unwrap();

@@ -1,0 +1,137 @@
+//! The limit on the memory of queries. SQLite has one only for the whole process, which would fail
+//! flushes too, so its allocator counts what each query's thread takes.
+#![allow(unsafe_code, reason = "rusqlite has no interface for SQLite's allocator")]
+
+use std::cell::{Cell, RefCell};
+use std::ffi::{c_int, c_void};
+use std::ptr;
+use std::sync::{Arc, OnceLock};
+
+use aspen_core::memory::{MemoryPool, ReservedMemory};
+use rusqlite::ffi::{self, sqlite3_mem_methods};
+
+/// What a query's permit covers: a page cache and a sorter.
+pub(crate) const PERMIT_BYTES: usize = 16 << 20;
+
+/// More is reserved in steps of this size.
+const STEP_BYTES: usize = 1 << 20;
+
+static PARENT: OnceLock<ParentAllocator> = OnceLock::new();
+
+struct ParentAllocator {
+    malloc: unsafe extern "C" fn(c_int) -> *mut c_void,
+    free: unsafe extern "C" fn(*mut c_void),
+    realloc: unsafe extern "C" fn(*mut c_void, c_int) -> *mut c_void,
+    size: unsafe extern "C" fn(*mut c_void) -> c_int,
+}
+
+struct QueryHeap {
+    pool: Arc<MemoryPool>,
+    steps: Vec<ReservedMemory>,
+}
+
+thread_local! {
+    /// What the query on this thread can allocate without another step, if one is counted.
+    static ROOM: Cell<Option<isize>> = const { Cell::new(None) };
+    static HEAP: RefCell<Option<QueryHeap>> = const { RefCell::new(None) };
+}
+
+/// Counts SQLite's allocations on this thread until it is dropped.
+pub(crate) struct CountedHeap(Option<isize>, Option<QueryHeap>);
+
+impl CountedHeap {
+    pub(crate) fn new(pool: Option<Arc<MemoryPool>>) -> Self {
+        let room = ROOM.replace(pool.is_some().then_some(PERMIT_BYTES.cast_signed()));
+        Self(room, HEAP.replace(pool.map(|pool| QueryHeap { pool, steps: Vec::new() })))
+    }
+}
+
+impl Drop for CountedHeap {
+    fn drop(&mut self) {
+        ROOM.set(self.0);
+        HEAP.set(self.1.take());
+    }
+}
+
+/// Counts bytes towards the query on this thread, and returns whether they fit. Negative ones do.
+pub(crate) fn charge(bytes: isize) -> bool {
+    let Some(mut room) = ROOM.get() else { return true };
+    while room < bytes {
+        let has_grown = HEAP.with_borrow_mut(|heap| {
+            let heap = heap.as_mut()?;
+            heap.pool.try_reserve(STEP_BYTES).map(|step| heap.steps.push(step))
+        });
+        if has_grown.is_none() {
+            return false;
+        }
+        room += STEP_BYTES.cast_signed();
+        ROOM.set(Some(room));
+    }
+    ROOM.set(Some(room - bytes));
+    true
+}
+
+/// Makes SQLite count the memory of queries. Returns `false` if it is in use already.
+///
+/// # Safety
+/// No other thread may call SQLite meanwhile.
+pub unsafe fn count_query_memory() -> bool {
+    // SAFETY: the struct consists of nullable pointers, and SQLite copies it.
+    unsafe {
+        let mut methods: sqlite3_mem_methods = std::mem::zeroed();
+        ffi::sqlite3_config(ffi::SQLITE_CONFIG_GETMALLOC, &raw mut methods);
+        let (Some(malloc), Some(free), Some(realloc), Some(size)) =
+            (methods.xMalloc, methods.xFree, methods.xRealloc, methods.xSize)
+        else {
+            return false;
+        };
+        methods.xMalloc = Some(counted_malloc);
+        methods.xFree = Some(counted_free);
+        methods.xRealloc = Some(counted_realloc);
+        PARENT.set(ParentAllocator { malloc, free, realloc, size }).is_ok()
+            && ffi::sqlite3_config(ffi::SQLITE_CONFIG_MALLOC, &raw const methods) == ffi::SQLITE_OK
+    }
+}
+
+/// Runs an allocation of `bytes` that replaces one of `old_bytes`, if the query has room.
+fn allocate(
+    old_bytes: c_int,
+    bytes: c_int,
+    allocate: impl FnOnce() -> *mut c_void,
+    size: impl FnOnce(*mut c_void) -> c_int,
+) -> *mut c_void {
+    if !charge((bytes - old_bytes) as isize) {
+        return ptr::null_mut();
+    }
+    let block = allocate();
+    if let Some(room) = ROOM.get() {
+        // The parent may have rounded the size up, or failed.
+        let taken = if block.is_null() { old_bytes } else { size(block) };
+        ROOM.set(Some(room + (bytes - taken) as isize));
+    }
+    block
+}
+
+unsafe extern "C" fn counted_malloc(bytes: c_int) -> *mut c_void {
+    let Some(parent) = PARENT.get() else { return ptr::null_mut() };
+    // SAFETY: SQLite's argument is passed on, and the block is the parent's.
+    unsafe { allocate(0, bytes, || (parent.malloc)(bytes), |block| (parent.size)(block)) }
+}
+
+unsafe extern "C" fn counted_realloc(old: *mut c_void, bytes: c_int) -> *mut c_void {
+    let Some(parent) = PARENT.get() else { return ptr::null_mut() };
+    // SAFETY: as in `counted_malloc`. SQLite never passes a null pointer.
+    unsafe {
+        let size = |block| (parent.size)(block);
+        allocate(size(old), bytes, || (parent.realloc)(old, bytes), size)
+    }
+}
+
+unsafe extern "C" fn counted_free(block: *mut c_void) {
+    let Some(parent) = PARENT.get() else { return };
+    // SAFETY: as in `counted_realloc`.
+    unsafe {
+        ROOM.set(ROOM.get().map(|room| room + (parent.size)(block) as isize));
+        (parent.free)(block);
+    }
+}
