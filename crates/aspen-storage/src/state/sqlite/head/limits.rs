@@ -46,12 +46,12 @@ impl MemoryLimits {
         keys
     }
 
-    /// The runs may cache what two full layers leave.
+    /// The runs may cache most of what two full layers leave. The rest covers the allocator's
+    /// rounding and free pages, which are large for entries of many sizes, and merges.
     fn limit_runs(self, keys: &KeyLayout) {
         if let Some(runs) = keys.runs() {
-            runs.set_cache_bytes(
-                self.shared_bytes.saturating_sub(self.head_bytes.saturating_mul(2)),
-            );
+            let left = self.shared_bytes.saturating_sub(self.head_bytes.saturating_mul(2));
+            runs.set_cache_bytes(left / 4 * 3);
         }
     }
 }
