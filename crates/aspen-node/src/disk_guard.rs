@@ -233,11 +233,11 @@ impl DiskGuard {
 
     fn update_level(&self, host: &RaftHost) {
         // What is owed is an overestimate, so it holds up writes but makes no disk full.
-        let room = self.free_bytes();
-        self.is_at_reserve.store(room < self.account.full_below(), Ordering::Relaxed);
+        let free = self.free_bytes();
+        self.is_at_reserve.store(free < self.account.full_below(), Ordering::Relaxed);
         let (level, percent) = (self.level(), self.used_percent());
         host.set_disk_full(level == DiskLevel::Full);
-        host.set_disk_room(room.max(0).cast_unsigned());
+        host.set_disk_room(free.max(0).cast_unsigned());
         match level {
             _ if std::mem::replace(&mut *self.logged_level.lock(), level) == level => {}
             DiskLevel::Normal => tracing::info!(percent, "disk has room again"),

@@ -2,6 +2,7 @@
 
 use aspen_core::request::health::Ailment;
 use aspen_core::{GroupId, LEASE_COUNT_MAX, PIN_COUNT_MAX, PREPARED_COUNT_MAX, runtime};
+use aspen_net::CONNECTIONS_MAX;
 use aspen_raft::Group;
 
 use crate::core::Core;
@@ -27,7 +28,7 @@ impl TableFill {
     }
 }
 
-fn fills(core: &Core) -> [TableFill; 6] {
+fn fills(core: &Core) -> [TableFill; 7] {
     let mut groups = core.host.groups();
     groups.retain(|group| group.leader() == Some(core.node));
     let of_groups = |table, contents, max, count: fn(&Group) -> usize| {
@@ -38,8 +39,8 @@ fn fills(core: &Core) -> [TableFill; 6] {
     let of_node =
         |table, contents, max, count| TableFill { table, contents, group: None, count, max };
     let (registry, now_ms) = (core.registry(), runtime::unix_time_ms());
-    let tickets =
-        registry.tickets.values().filter(|ticket| ticket.ended_at(now_ms).is_none()).count();
+    let tickets = registry.tickets.values().filter(|ticket| ticket.ended_at(now_ms).is_none());
+    let connections = core.links.metrics().client_connections;
     [
         of_groups("leases", "leases and keys with a TTL", LEASE_COUNT_MAX, |group| {
             group.lease_count().unwrap_or(0)
@@ -51,6 +52,7 @@ fn fills(core: &Core) -> [TableFill; 6] {
             PREPARED_COUNT_MAX,
             Group::prepared_transactions,
         ),
+        of_node("connections", "connections of clients", CONNECTIONS_MAX, connections),
         of_node("watches", "watches", WATCHES_MAX, core.watches.count()),
         of_node(
             "watch_sessions",
@@ -62,14 +64,14 @@ fn fills(core: &Core) -> [TableFill; 6] {
             "tickets",
             "named tickets",
             NAMED_TICKETS_MAX,
-            if core.leads_meta() { tickets } else { 0 },
+            if core.leads_meta() { tickets.count() } else { 0 },
         ),
     ]
 }
 
 /// Returns the fill of each table, from 0 to 1, by the table's name.
 #[cfg(not(madsim))]
-pub(crate) fn shares(core: &Core) -> [(&'static str, f64); 6] {
+pub(crate) fn shares(core: &Core) -> [(&'static str, f64); 7] {
     fills(core).map(|fill| (fill.table, fill.share()))
 }
 

@@ -103,3 +103,41 @@ fn the_file_system_has_sizes_and_takes_a_write() {
     let absent = FileSystemProbe::new(&dir.path().join("absent"));
     assert!(absent.try_write().is_err() && absent.usage().is_err());
 }
+
+#[cfg(not(madsim))]
+#[tokio::test]
+async fn levels_follow_the_probe_unless_it_fails() {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use aspen_core::{EndpointKey, NodeId};
+    use aspen_raft::{RaftHost, RaftOptions};
+
+    use super::DiskLevel::{Full, Normal, Warning};
+    use super::{DiskGuard, DiskLimits};
+
+    struct Dial(parking_lot::Mutex<Option<u8>>);
+
+    impl DiskProbe for Dial {
+        fn used_percent(&self) -> std::io::Result<u8> {
+            self.0.lock().ok_or_else(|| std::io::Error::other("gone"))
+        }
+    }
+
+    let (node, dial) = (NodeId::new(1), Arc::new(Dial(None.into())));
+    let net = crate::start::RestrictedNet::offline(node, EndpointKey::new([1; 32]));
+    let host = RaftHost::new(node, net, RaftOptions::default());
+    let guard = DiskGuard::new(dial.clone(), DiskLimits { warn_percent: 80, refuse_percent: 95 });
+    let steps = [
+        (Some(79), Normal),
+        (Some(80), Warning),
+        (Some(95), Full),
+        (None, Full),
+        (Some(3), Normal),
+    ];
+    for (percent, level) in steps {
+        *dial.0.lock() = percent;
+        guard.check(&host, Duration::ZERO).await;
+        assert_eq!(guard.level(), level, "{percent:?}");
+    }
+}

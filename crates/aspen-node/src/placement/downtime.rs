@@ -7,7 +7,7 @@ use aspen_core::NodeId;
 use aspen_core::runtime::Instant;
 use aspen_sharding::placement::Liveness;
 
-/// The time since which each node has not answered, as this node has seen it. A new leader starts
+/// The time since which each node has not answered, as this node has seen it. A process starts
 /// without any, so a node may be replaced later, never too soon.
 #[derive(Debug, Default)]
 pub(crate) struct Downtime {

@@ -52,12 +52,13 @@ pub(crate) async fn grow(core: Arc<Core>) {
     loop {
         runtime::sleep(CHECK_INTERVAL_MIN).await;
         let registry = core.registry();
-        let Some(policy) = registry.growth.filter(|_| core.leads_meta()) else {
+        let Some(policy) = registry.growth else {
             core.growth_notice.withdraw();
             continue;
         };
         let interval = Duration::from_millis(policy.notice_ms / 10).min(CHECK_INTERVAL_MAX);
-        if checked.is_some_and(|at| runtime::elapsed(at) < interval) {
+        // The notice keeps running while another node leads.
+        if !core.leads_meta() || checked.is_some_and(|at| runtime::elapsed(at) < interval) {
             continue;
         }
         checked = Some(runtime::now());

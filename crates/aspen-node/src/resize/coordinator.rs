@@ -85,7 +85,7 @@ pub(crate) async fn coordinate(core: Arc<Core>, client: Client) {
     let (mut failures, mut past) = (None::<Failures>, PastShardsAge::default());
     loop {
         runtime::sleep(LOOK_EVERY).await;
-        past.observe(&core.registry(), runtime::now());
+        past.observe(&core.registry(), runtime::now(), runtime::unix_time_ms());
         if !core.leads_meta() {
             if failures.take().is_some() {
                 core.resize.reset();

@@ -92,7 +92,7 @@ pub fn clear_passed_damage(
 /// from the other replicas', cannot be disproved by reading the files.
 fn shows_in_files(files: &Files) -> Result<bool, StateError> {
     let is_of_a_read = |reason: &str| {
-        ["disk image is malformed", "not a database", "match its checksum"]
+        ["disk image is malformed", "not a database", "match its checksum", "cannot be read"]
             .iter()
             .any(|words| reason.contains(words))
     };
