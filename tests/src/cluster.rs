@@ -321,7 +321,8 @@ impl ProcessCluster {
         }
     }
 
-    async fn wait_stopped(&mut self, id: u64) {
+    /// Waits until a node has exited successfully.
+    pub async fn wait_stopped(&mut self, id: u64) {
         match self.node(id).wait_exit().await {
             Some(status) if status.success() => {}
             Some(status) => self.fail(&format!("node {id} ended with {status}")),

@@ -119,7 +119,7 @@ impl Aspen {
 #[must_use]
 pub struct Builder {
     pub(crate) dir: PathBuf,
-    node: NodeBuilder,
+    pub(crate) node: NodeBuilder,
     pub(crate) address: Option<SocketAddr>,
     joins: bool,
     pub(crate) sharing: Sharing,

@@ -56,6 +56,8 @@ pub(crate) async fn open(builder: Builder) -> Result<Aspen> {
         unannounced: None,
     };
     let ticket = participant.find_host().await?;
+    // After a takeover, the handle must not continue on an empty or another database.
+    participant.builder.node = participant.builder.node.clone().resume(ticket.cluster);
     let client =
         Client::over(participant.channel.clone(), ticket, participant.builder.client.clone());
     let (stop, stopped) = oneshot::channel();

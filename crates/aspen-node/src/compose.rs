@@ -45,6 +45,8 @@ pub use peer_sink::PeerSink;
 #[doc(hidden)]
 pub use crate::disk_guard::DiskSpace;
 pub use crate::disk_guard::{DiskLimits, DiskProbe, DiskUsage};
+#[doc(hidden)]
+pub use crate::incarnation::{AcquaintanceSink, Acquaintances, IncarnationGuard, Lineage};
 pub use crate::integrity::rebuild_state;
 pub use crate::peers::join::{JoinFailure, ask_to_join};
 pub use crate::placement::PlacementSettings;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aspen_client::Client;
 use aspen_core::request::health::Ailment;
+use aspen_core::runtime::watch;
 use aspen_core::{
     Caller, ClusterId, EndpointKey, GroupId, GroupMetrics, NodeId, NodeRecord, NotLeader, Rights,
     Transport,
@@ -20,7 +21,9 @@ use crate::contention::Contention;
 use crate::counters::NodeCounters;
 use crate::disk_guard::DiskGuard;
 use crate::etcd::GatewayState;
+use crate::incarnation::IncarnationGuard;
 use crate::integrity::IntegrityState;
+use crate::peers::copies::{self, AddressChanges};
 use crate::peers::directory::Directory;
 use crate::placement::PlacementState;
 use crate::registry::view::RegistryView;
@@ -51,6 +54,7 @@ pub(crate) struct Core {
     pub(crate) history: Duration,
 
     // The state of each part of the node, which that part's module defines.
+    pub(crate) address_changes: AddressChanges,
     pub(crate) audit: AuditLog,
     pub(crate) backup: BackupJobState,
     pub(crate) contention: Contention,
@@ -60,6 +64,7 @@ pub(crate) struct Core {
     pub(crate) gateway: GatewayState,
     pub(crate) growth_notice: Notice,
     pub(crate) guard: Arc<DiskGuard>,
+    pub(crate) incarnation: Option<Arc<IncarnationGuard>>,
     pub(crate) integrity: IntegrityState,
     pub(crate) placement: PlacementState,
     pub(crate) registry: RegistryView,
@@ -70,6 +75,8 @@ pub(crate) struct Core {
     /// Why the cluster does not accept this node as a member; `None` while it does, as far as is
     /// known.
     pub(crate) refusal: Mutex<Option<String>>,
+    /// Whether this node was removed from the cluster, and no group needs it any more.
+    pub(crate) has_left: watch::Sender<bool>,
     /// The error for every request, once an open file was moved, removed or replaced.
     pub(crate) lost_files: OnceLock<String>,
 }
@@ -82,7 +89,8 @@ impl Core {
         let certificate = problem.map(|detail| Ailment::new(Ailment::CERTIFICATE, false, detail));
         let obstacle = self.integrity.migration_obstacle.lock().clone();
         let migration = obstacle.map(|it| Ailment::new(Ailment::MIGRATION_BLOCKED, false, it));
-        let warnings = [certificate, migration, crate::counters::table_fill::ailment(self)];
+        let filling = crate::counters::table_fill::ailment(self);
+        let warnings = [certificate, migration, filling, copies::ailment(self)];
         self.host.ailments().into_iter().chain(warnings.into_iter().flatten()).collect()
     }
 
@@ -96,6 +104,17 @@ impl Core {
         self.host.close_group(group).await;
         self.watches.close_group(group);
         self.contention.close_group(group);
+    }
+
+    /// Returns why this node has stopped serving for good: it has lost its files, or a copy of them
+    /// has taken its place.
+    pub(crate) fn stop_reason(&self) -> Option<&String> {
+        self.lost_files.get().or_else(|| self.incarnation.as_ref()?.refusal())
+    }
+
+    /// Returns the guard while the node must not serve clients yet.
+    pub(crate) fn unchecked_incarnation(&self) -> Option<&IncarnationGuard> {
+        self.incarnation.as_deref().filter(|guard| !guard.is_checked())
     }
 
     /// Returns whether the cluster accepts this node as a member, as far as the node knows.
@@ -131,8 +150,12 @@ impl Core {
 
     /// The nodes to which a request for all nodes is passed on: none if it comes from one of them.
     pub(crate) fn nodes_to_ask(&self, caller: Caller) -> Vec<NodeId> {
-        let all = if self.is_other_node(caller) { Vec::new() } else { self.directory.all() };
-        all.into_iter().map(|record| record.id).filter(|node| *node != self.node).collect()
+        if self.is_other_node(caller) { Vec::new() } else { self.other_nodes() }
+    }
+
+    pub(crate) fn other_nodes(&self) -> Vec<NodeId> {
+        let all = self.directory.all().into_iter();
+        all.map(|record| record.id).filter(|node| *node != self.node).collect()
     }
 
     /// Whether this node leads the meta group.

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use aspen_core::{ClusterId, GroupId, NodeId, NodeRecord, Revision};
 use aspen_storage::own_files::{OpenedPath, reserve_standard_streams};
 
-pub(crate) use atomic_file::write_atomically;
+pub(crate) use atomic_file::{write_atomically, write_json};
 pub use error::DataDirError;
 pub(crate) use identity::{Identity, Stage};
 use lock::DirLock;
@@ -84,6 +84,19 @@ impl DataDir {
         Self::open(path, identity.node)
     }
 
+    /// Fails unless a directory belongs to a cluster. Creates nothing, since the path may now lead
+    /// below the mount point of an unmounted volume.
+    pub(crate) fn require_member(path: &Path, cluster: ClusterId) -> Result<(), DataDirError> {
+        if Identity::load(path)?.is_some_and(|identity| identity.cluster == Some(cluster)) {
+            return Ok(());
+        }
+        let detail = format!(
+            "it no longer holds the data of cluster {cluster}, which this process has served; \
+             mount or restore the directory, or restart the process to use it as it is"
+        );
+        Err(DataDirError::Io { path: path.to_owned(), detail })
+    }
+
     /// The node and cluster that the directory belongs to.
     pub(crate) fn identity(&self) -> &Identity {
         &self.identity
@@ -130,9 +143,9 @@ impl DataDir {
         Ok(())
     }
 
-    /// Removes the files that name the cluster's nodes: the known peers, and the clients' ticket.
+    /// Removes the files that name the cluster's nodes.
     pub(crate) fn forget_peers(&self) -> Result<(), DataDirError> {
-        for path in [self.peers_file(), self.ticket_file()] {
+        for path in [self.peers_file(), self.acquaintances_file(), self.ticket_file()] {
             match std::fs::remove_file(&path) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
                     return Err(DataDirError::io(&path, &error));
@@ -208,14 +221,22 @@ impl DataDir {
     /// Keeps the known peers for the next run: a node that has joined and crashes before anyone
     /// contacted it finds the cluster again through them.
     pub(crate) fn save_peers(path: &Path, peers: &[NodeRecord]) -> Result<(), DataDirError> {
-        let text = serde_json::to_vec_pretty(peers)
-            .map_err(|error| DataDirError::io(path, &std::io::Error::other(error)))?;
-        write_atomically(path, &text)
+        write_json(path, &peers)
     }
 
     /// Where [`DataDir::save_peers`] writes.
     pub(crate) fn peers_file(&self) -> PathBuf {
         self.path.join("peers.json")
+    }
+
+    /// The recent starts of this directory.
+    pub(crate) fn lineage_file(&self) -> PathBuf {
+        self.path.join("starts.json")
+    }
+
+    /// The latest start of each peer.
+    pub(crate) fn acquaintances_file(&self) -> PathBuf {
+        self.path.join("peer-starts.json")
     }
 
     fn listen_file(&self) -> PathBuf {

@@ -78,6 +78,7 @@ mod data_dir;
 mod disk_guard;
 mod error;
 mod etcd;
+mod incarnation;
 mod integrity;
 mod peers;
 mod placement;

@@ -111,7 +111,7 @@ impl Node {
 
     /// Waits until a replica has stopped because the disk failed or had no room; returns the group
     /// of the replica. The rest of the node goes on; to get the replica back, [shut the node
-    /// down](Self::shutdown) and start it again, as `aspen-node` does.
+    /// down](Self::shutdown) and [start it again](NodeBuilder::resume), as `aspen-node` does.
     ///
     /// Also returns, with the meta group, when the node has [lost its files](Self::lost_files).
     pub async fn failed(&self) -> GroupId {
@@ -122,12 +122,19 @@ impl Node {
         }
     }
 
-    /// Returns an error message if one of the node's open files was moved, removed or replaced.
+    /// Returns an error message if one of the node's open files was moved, removed or replaced, or
+    /// if a copy of its directory has taken its place in the cluster.
     ///
     /// The node checks this every second, and then stops serving. Do not restart it automatically:
     /// its directory may now be empty, or hold another database.
     pub async fn lost_files(&self) -> Option<String> {
         self.started.lost_files(self.composed.core()).await
+    }
+
+    /// Waits until the node has been removed from the cluster, and has left all of its groups. Shut
+    /// it down then, as `aspen-node` does.
+    pub async fn removed(&self) {
+        self.composed.removed().await;
     }
 
     /// Stops in order: new requests are refused, what is under way may finish within `drain_ms`,

@@ -6,6 +6,7 @@
 
 mod downtime;
 mod leaders;
+pub(crate) mod removal;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -26,7 +27,7 @@ use parking_lot::Mutex;
 use crate::registry::Registry;
 
 pub(crate) use downtime::Downtime;
-pub(crate) use leaders::leaders;
+pub(crate) use leaders::{Survey, leaders, survey};
 pub(crate) use report::{PlacementResult, add_etcd_status, placement_name, status};
 
 /// How placement is done by this node, when it leads the meta group.
@@ -50,7 +51,7 @@ pub(crate) struct PlacementState {
     pub(crate) settings: PlacementSettings,
     /// The latest result of planning, while this node leads.
     pub(crate) result: Mutex<PlacementResult>,
-    /// The unreachable nodes, while this node leads.
+    /// The nodes that this one cannot reach.
     pub(crate) downtime: Mutex<Downtime>,
     /// How many replicas this node has added or removed as leader.
     pub(crate) changes: AtomicU64,
@@ -75,6 +76,24 @@ pub(crate) fn replication(registry: &Registry) -> ReplicationFactor {
     registry.replication.unwrap_or_else(|| ReplicationFactor::covering(registry.nodes.len()))
 }
 
+/// Returns the voters that the meta group should do without, because they are lost. Like a shard,
+/// it gives one up only while it keeps enough others. A node that returns is promoted again.
+pub(crate) fn lost_meta_voters(
+    registry: &Registry,
+    voters: &[NodeId],
+    lost: BTreeSet<NodeId>,
+) -> BTreeSet<NodeId> {
+    let staying = registry.staying_voters();
+    let kept = voters.iter().filter(|node| staying.contains(node)).count();
+    let spare = kept.saturating_sub(replication(registry).get().max(META_VOTERS_MIN));
+    let (voting, demoted): (Vec<_>, Vec<_>) =
+        lost.intersection(&staying).copied().partition(|node| voters.contains(node));
+    voting.into_iter().take(spare).chain(demoted).collect()
+}
+
+/// The fewest voters that tolerate a failure.
+const META_VOTERS_MIN: usize = 3;
+
 /// The nodes as placement sees them, when they answer or have only just stopped to.
 pub(crate) fn node_views(
     registry: &Registry,
@@ -88,7 +107,7 @@ pub(crate) fn node_views(
 }
 
 fn views(registry: &Registry, liveness: impl Fn(NodeId) -> Liveness) -> BTreeMap<NodeId, NodeView> {
-    let (replication, voters) = (replication(registry), registry.voters());
+    let (replication, voters) = (replication(registry), registry.staying_voters());
     let view = |node: &NodeId| {
         let draining = registry.draining.contains(node) || is_exempt(*node, &voters, replication);
         let zone = registry.zones.get(node).cloned();
@@ -123,6 +142,13 @@ impl<'a> PlacementInput<'a> {
             PlacementPolicy { moves_at_once, replace_after, ..PlacementPolicy::new(replication) };
         let nodes = views(registry, |node| downtime.liveness(node, now));
         Self { registry, nodes, policy }
+    }
+
+    /// Adds removed nodes that still answer. A shard may need their vote to replace them.
+    pub(crate) fn with_removed(mut self, answers: impl Fn(NodeId) -> bool) -> Self {
+        let removed = self.registry.removed.keys().copied().filter(|node| answers(*node));
+        self.nodes.extend(removed.map(|node| (node, NodeView { draining: true, ..NodeView::UP })));
+        self
     }
 
     /// The part that can change the plan.

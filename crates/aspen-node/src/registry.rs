@@ -4,7 +4,8 @@
 //! said otherwise:
 //! * `node/<id as 20 digits>`: the node's [`NodeRecord`];
 //! * `node-removed/<id as 20 digits>`: the record of a node that was removed and may not return;
-//! * `node-draining/<id as 20 digits>`: there when the node is to hold no shard; `true`;
+//! * `node-draining/<id as 20 digits>`: there when the node is to hold no shard; `true`, or
+//!   `"leaving"` if it is to be removed afterwards;
 //! * `node-zone/<id as 20 digits>`: the [`Zone`] of the node;
 //! * `node-voters`: the ids that should vote in every group; every registered node when absent;
 //! * `placement-move/<shard as 5 digits>`: where an operator wants a replica, a [`MoveRequest`];
@@ -54,7 +55,7 @@ pub(crate) use change::{ChangeError, change};
 pub(crate) use eras::{GroupEra, PastShards};
 pub(crate) use keys::readmission;
 pub(crate) use keys::{
-    registration, removal, set_draining, set_enabled, set_growth, set_move_request,
+    registration, removal, set_draining, set_enabled, set_growth, set_leaving, set_move_request,
     set_next_topology, set_past, set_replication, set_required, set_resize, set_since, set_support,
     set_ticket, set_topology, set_voters, set_zone,
 };
@@ -75,6 +76,8 @@ pub(crate) struct Registry {
     pub(crate) chosen_voters: Option<BTreeSet<NodeId>>,
     /// The nodes that are to hold no shard.
     pub(crate) draining: BTreeSet<NodeId>,
+    /// Those of them that are to be removed.
+    pub(crate) leaving: BTreeSet<NodeId>,
     /// The zones of the nodes that have one.
     pub(crate) zones: BTreeMap<NodeId, Zone>,
     /// The moves that operators have requested.
@@ -90,6 +93,8 @@ pub(crate) struct Registry {
     pub(crate) next_topology: Option<Arc<Topology>>,
     /// Earlier shards that still answer about their past, by the epoch of their last topology.
     pub(crate) past: BTreeMap<u64, (PastShards, Arc<Topology>)>,
+    /// The revision at which the newest of them was recorded.
+    pub(crate) past_revision: Revision,
     /// The revision from which on the present shards count.
     pub(crate) since: Revision,
     /// The capabilities that the cluster may use.
@@ -142,7 +147,11 @@ impl Registry {
             let page = scan(request.clone()).await?;
             registry.revision = page.revision;
             for entry in &page.entries {
+                let past = registry.past.len();
                 registry.take(entry.key.as_bytes(), entry.value.as_bytes());
+                if registry.past.len() > past {
+                    registry.past_revision = entry.mod_revision;
+                }
                 if keys::is_credential(entry.key.as_bytes()) {
                     registry.credentials_revision =
                         registry.credentials_revision.max(entry.mod_revision);
@@ -168,11 +177,17 @@ impl Registry {
         }
     }
 
+    /// The nodes that should vote, and are not being removed.
+    pub(crate) fn staying_voters(&self) -> BTreeSet<NodeId> {
+        &self.voters() - &self.leaving
+    }
+
     /// The members that a group should have.
     pub(crate) fn desired_members(&self, group: GroupId) -> DesiredMembers {
         let topology = self.topology_of(group).or(self.topology.as_ref());
-        let mut desired =
-            DesiredMembers::new(group, topology.map(|it| &**it), &self.nodes, self.voters());
+        // In a shard, a leaving node votes until its replica has moved.
+        let voters = if group == GroupId::META { self.staying_voters() } else { self.voters() };
+        let mut desired = DesiredMembers::new(group, topology.map(|it| &**it), &self.nodes, voters);
         let gateways = self.etcd.gateways.keys().copied();
         desired.members.extend(gateways.filter(|node| self.serves_gateway(group, *node)));
         desired
@@ -193,6 +208,7 @@ impl Registry {
             }
             Some(keys::RegistryKey::Draining(id)) => {
                 self.draining.insert(id);
+                self.leaving.extend(keys::is_leaving(value).then_some(id));
                 Some(())
             }
             Some(keys::RegistryKey::Zone(id)) => keys::decode(value).map(|zone| {

@@ -78,6 +78,12 @@ impl Service {
         let _ = self.all_shards.set(all_shards);
     }
 
+    async fn wait_until_checked(&self) {
+        if let Some(guard) = self.core.unchecked_incarnation() {
+            Box::pin(guard.wait_until_checked()).await;
+        }
+    }
+
     /// Handles a batch. `who` names the caller in the audit log.
     async fn handle_as(
         &self,
@@ -85,6 +91,7 @@ impl Service {
         caller: Caller,
         requests: Vec<ClientRequest>,
     ) -> Vec<ClientResponse> {
+        self.wait_until_checked().await;
         if let [ClientRequest::Read { group, request }] = &requests[..]
             && let Some(reply) = self.read_now_for(caller.endpoint, *group, request)
         {
@@ -95,7 +102,7 @@ impl Service {
         let timer = self.slow_log.time(&requests);
         let mut batch = data::Batch::default();
         let mut others = Vec::new();
-        let mut checks = data::checks::BatchChecks::new(&self.core);
+        let mut checks = data::checks::BatchChecks::new(&self.core, caller);
         let who = || (!self.core.directory.is_node(caller.endpoint)).then(|| who.to_owned());
         for (position, request) in requests.into_iter().enumerate() {
             let permitted = access::rights::check(

@@ -6,6 +6,7 @@ mod discovery;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod ignored_settings;
+mod incarnation;
 mod init;
 pub(crate) mod lost_files;
 mod memory;
@@ -76,7 +77,7 @@ pub(crate) struct Started {
 impl Started {
     /// Checks the configuration and takes the data directory.
     pub(crate) async fn prepare(builder: NodeBuilder) -> Result<Self, StartError> {
-        let NodeBuilder { options: NodeOptions { mut config, open }, network } = builder;
+        let NodeBuilder { options: NodeOptions { mut config, open }, network, resumes } = builder;
         if matches!(network, NetworkMode::Offline | NetworkMode::Private) {
             network::prepare_offline(&mut config, &open)?;
         }
@@ -87,11 +88,16 @@ impl Started {
         raft_options(&config).validate()?;
         let (path, node) = (config.dir.clone(), NodeId::new(config.id));
         let replace_lost = open.replace_lost;
-        let dir = runtime::spawn_blocking(move || match DataDir::open(&path, node) {
-            Err(DataDirError::OtherNode { found, .. }) if replace_lost && succeeds(found, node) => {
-                DataDir::open(&path, found)
+        let dir = runtime::spawn_blocking(move || {
+            resumes.map_or(Ok(()), |cluster| DataDir::require_member(&path, cluster))?;
+            match DataDir::open(&path, node) {
+                Err(DataDirError::OtherNode { found, .. })
+                    if replace_lost && succeeds(found, node) =>
+                {
+                    DataDir::open(&path, found)
+                }
+                opened => opened,
             }
-            opened => opened,
         });
         let dir = dir.await??;
         config.id = dir.identity().node.get();
@@ -135,20 +141,8 @@ impl Started {
             true => self.enter_and_open_network(&log).await?,
             false => self.open_network().await?,
         };
-        let was_repaired = self.repair_meta(&storage, &*links, &transport).await?;
-        let parts = compose::Parts {
-            links: links.clone(),
-            transport,
-            log: log.clone(),
-            source: storage,
-            disk: probe.unwrap_or_else(|| Arc::new(FileSystemProbe::new(self.dir.path()))),
-        };
-        let node = OpenNode::open(settings(&self.config), parts).await?;
-        let unless_zero = |ms| (ms > 0).then(|| Duration::from_millis(ms));
-        let node = node
-            .finish_upgrade_after(unless_zero(self.open.upgrade_finish_after_ms))
-            .verify_every(unless_zero(self.open.verify_every_ms));
-        self.running = Some(node.running());
+        let (node, was_repaired) =
+            self.open_node(storage, (links.clone(), transport), probe).await?;
         // After everything that takes time: once a node is admitted, its peers try to reach it.
         let entry = cluster::enter(&self.config, &self.open, &mut self.dir, &log, &*links).await?;
         self.net.iter().for_each(|net| net.set_cluster(entry.cluster));
@@ -156,6 +150,8 @@ impl Started {
         node.core().integrity.repairs.fetch_add(was_repaired.into(), Ordering::Relaxed);
         self.require_own_key(&node).await?;
         self.net.iter().for_each(|net| net.serve(node.peers(), node.requests()));
+        node.check_incarnation().await?;
+        node.core().directory.add_contacts(cluster::configured_peers(&self.config).await?);
         self.found(&node).await?;
         let files = Arc::new(PeerFiles::new(&self.dir));
         // An offline node has neither peers nor a ticket, but must shut out older versions too.
@@ -177,6 +173,31 @@ impl Started {
         self.net.iter().for_each(|net| discovery::announce(&self.config, net.clone(), &node));
         self.start_ops(&node, monitor).await?;
         Ok(node)
+    }
+
+    /// Opens the node's replicas. Also returns whether that of the meta group had to be rebuilt.
+    async fn open_node(
+        &mut self,
+        storage: Arc<Storage>,
+        (links, transport): Network,
+        probe: Option<Arc<dyn DiskProbe>>,
+    ) -> Result<(OpenNode, bool), StartError> {
+        let guard = match self.network {
+            NetworkMode::Offline | NetworkMode::Private => None,
+            _ => incarnation::begin(&self.dir, links.record(), transport.clone()).await?,
+        };
+        let transport = guard.clone().map_or(transport, |guard| guard);
+        let was_repaired = self.repair_meta(&storage, &*links, &transport).await?;
+        let disk = probe.unwrap_or_else(|| Arc::new(FileSystemProbe::new(self.dir.path())));
+        let parts = compose::Parts { links, transport, log: storage.log(), source: storage, disk };
+        let node = OpenNode::open(settings(&self.config), parts).await?;
+        let unless_zero = |ms| (ms > 0).then(|| Duration::from_millis(ms));
+        let node = node
+            .guarded_by(guard)
+            .finish_upgrade_after(unless_zero(self.open.upgrade_finish_after_ms))
+            .verify_every(unless_zero(self.open.verify_every_ms));
+        self.running = Some(node.running());
+        Ok((node, was_repaired))
     }
 
     /// Enters the cluster first, because the id that it assigns is part of the endpoint.

@@ -52,9 +52,11 @@ impl Tasks {
     pub(crate) fn start_membership(&self, core: &Arc<Core>, sink: Option<Arc<dyn PeerSink>>) {
         core.upgrade.set_sink(sink.clone());
         self.start(peers::keep_current(core.clone(), sink));
+        self.start(peers::greet_all(core.clone()));
         self.start(upgrade::run(core.clone()));
         self.start(confirm_on_demand(core.clone()));
         self.start(announce::announce(core.clone()));
+        self.start(announce::call_silent_members(core.clone()));
         self.start(placement_controller::run(core.clone()));
         self.start(hosting::host(core.clone()));
         self.start(reconcile::reconcile_all(core.clone()));

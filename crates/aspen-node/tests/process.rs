@@ -8,6 +8,8 @@ mod cluster;
 mod membership;
 #[path = "process/metrics.rs"]
 mod metrics;
+#[path = "process/mistakes.rs"]
+mod mistakes;
 #[path = "process/program.rs"]
 mod program;
 #[path = "process/refusals.rs"]

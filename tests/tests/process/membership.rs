@@ -58,7 +58,7 @@ async fn process_nodes_come_and_go_while_leaders_are_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_removal_returns_although_the_meta_leader_changes() {
-    let cluster = ProcessCluster::start_with(4, |_| {
+    let mut cluster = ProcessCluster::start_with(4, |_| {
         vec!["--replication".into(), "3".into(), "--shards=4".into()]
     })
     .await;
@@ -70,7 +70,8 @@ async fn process_a_removal_returns_although_the_meta_leader_changes() {
     let (remover, node) = (client.clone(), NodeId::new(3));
     let removal =
         tokio::spawn(async move { remover.control(ControlRequest::RemoveNode { node }).await });
-    eventually(|| with("the node was removed", read(&cluster.node_directory(1).join("log"))?));
+    eventually(|| with("RemoveNode", read(&cluster.node_directory(1).join("log"))?));
     lead(2).await.unwrap();
     removal.await.unwrap().unwrap();
+    cluster.wait_stopped(3).await;
 }

@@ -39,11 +39,11 @@ pub(crate) enum ClusterCommand {
         #[arg(value_parser = parse_node)]
         id: NodeId,
         /// Make the node a learner, even if it is currently a voter. A learner replicates its
-        /// groups but does not vote. After this, new nodes are no longer promoted automatically.
+        /// groups but does not vote.
         #[arg(long)]
         learner: bool,
     },
-    /// Remove a node from every group and from the registry.
+    /// Move a node's replicas to other nodes, and remove it for good. It then stops by itself.
     RemoveNode {
         /// The node id.
         #[arg(value_parser = parse_node)]
@@ -54,7 +54,7 @@ pub(crate) enum ClusterCommand {
         /// The node id.
         #[arg(value_parser = parse_node)]
         id: NodeId,
-        /// Allow the node to hold shards again.
+        /// Allow the node to hold shards again. This also cancels an unfinished removal.
         #[arg(long)]
         undo: bool,
     },

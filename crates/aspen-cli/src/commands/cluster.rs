@@ -8,6 +8,7 @@ pub(crate) mod view;
 use std::collections::BTreeSet;
 
 use aspen_client::Client;
+use aspen_core::request::replication::SetVoting;
 use aspen_core::{
     ClusterStatus, ControlError, ControlRequest, ControlResponse, GroupId, NodeId, NodeRecord,
 };
@@ -105,26 +106,23 @@ fn expect_done(response: ControlResponse) -> Result<(), CliError> {
     }
 }
 
-/// Learner first, voter once it has caught up: a voter that lags would stop commits. For a learner
-/// the voters are fixed first, since any other member becomes a voter automatically.
 async fn add_node(
     client: &Client,
-    id: NodeId,
+    node: NodeId,
     learner: bool,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    if learner {
-        let mut voters = voters(&client.status().await?);
-        voters.remove(&id);
-        expect_done(client.control(ControlRequest::ChangeMembership { voters }).await?)?;
+    match client.request(&SetVoting { node, votes: !learner }).await {
+        // A leader before 0.1.5 takes only the whole set of voters.
+        Err(error) if error.is_unsupported() => {
+            let mut voters = voters(&client.status().await?);
+            voters.remove(&node);
+            voters.extend((!learner).then_some(node));
+            expect_done(client.control(ControlRequest::ChangeMembership { voters }).await?)?;
+        }
+        result => result?,
     }
-    expect_done(client.control(ControlRequest::AddLearner { node: id }).await?)?;
-    if !learner {
-        let mut voters = voters(&client.status().await?);
-        voters.insert(id);
-        expect_done(client.control(ControlRequest::ChangeMembership { voters }).await?)?;
-    }
-    done(output)
+    change(client, ControlRequest::AddLearner { node }, output).await
 }
 
 fn voters(status: &ClusterStatus) -> BTreeSet<NodeId> {

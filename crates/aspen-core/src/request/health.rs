@@ -102,6 +102,8 @@ impl Ailment {
     pub const TABLE_FILLING: &str = "table_filling";
     /// A replica cannot be migrated to the newest state format.
     pub const MIGRATION_BLOCKED: &str = "migration_blocked";
+    /// Another process runs, or has just tried to run, with the identity of a node.
+    pub const COPIED_NODE: &str = "copied_node";
 
     /// Creates an ailment.
     pub fn new(cause: &str, is_severe: bool, detail: String) -> Self {

@@ -1,10 +1,10 @@
-//! Requests that show and change the replication factor.
+//! Requests that show and change the replication factor, and the nodes that vote.
 
 use serde::{Deserialize, Serialize};
 
 use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::capability::Capability;
-use crate::{GroupId, Rights};
+use crate::{GroupId, NodeId, Rights};
 
 /// Sets the number of replicas of every shard. The cluster adds or removes replicas in the
 /// background; [`GetReplication`] reports the progress.
@@ -24,6 +24,31 @@ impl Request for SetReplication {
         rights: Rights::Admin,
         batch: BatchClass::Write,
         capability: Some(Capability::REPLICATION_CHANGE),
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        Some(GroupId::META)
+    }
+}
+
+/// Makes a node a voter or a learner, in the background. Nodes before 0.1.5 do not support it.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetVoting {
+    /// The node.
+    pub node: NodeId,
+    /// Whether it is to vote.
+    pub votes: bool,
+}
+
+impl Request for SetVoting {
+    type Response = ();
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(51),
+        label: "set_voting",
+        rights: Rights::Admin,
+        batch: BatchClass::Write,
+        capability: None,
     };
 
     fn leader_of(&self) -> Option<GroupId> {

@@ -300,3 +300,9 @@ fn sql_statements_are_pinned() {
 fn the_time_request_is_pinned() {
     pin(&health::GetTime, &[49, 0], &7, &[7]);
 }
+
+#[test]
+fn the_voting_request_is_pinned() {
+    let request = replication::SetVoting { node: crate::NodeId::new(4), votes: true };
+    pin(&request, &[51, 2, 4, 1], &(), &[]);
+}

@@ -431,8 +431,8 @@ async fn open_endpoint(
     let NodeNetOptions { secret, listen, reach, timings, .. } = options.clone();
     let (roots, relay) = (endpoint::trusted_roots(&reach).await, endpoint::relay_url(&reach)?);
     let roots = certificate.observe(roots, relay.clone());
-    let gate =
-        MembershipGate { members: Arc::clone(members), connections: Arc::clone(connections) };
+    let (members, connections) = (Arc::clone(members), Arc::clone(connections));
+    let gate = MembershipGate { members, connections, logged: Arc::default() };
     let paths = Arc::clone(paths);
     let builder = move || {
         let alpns = Protocol::ALL.iter().map(|protocol| protocol.alpn().to_vec()).collect();

@@ -16,8 +16,9 @@ use super::bootstrap;
 use super::lease_homes::ShardLeaseHomes;
 use super::local_channel::LocalChannel;
 use super::running::Running;
-use super::{Founding, PeerSink};
+use super::{Founding, JoinFailure, PeerSink};
 use crate::core::Core;
+use crate::incarnation::GuardedHandler;
 use crate::service::Service;
 use crate::service::cross_shard::all_shards_sql::AllShardsSql;
 
@@ -86,7 +87,27 @@ impl ComposedNode {
 
     /// Answers peers.
     pub fn peers(&self) -> Arc<dyn PeerHandler> {
-        self.core.host.clone()
+        let handler = self.core.host.clone();
+        match self.core.incarnation.clone() {
+            Some(guard) => Arc::new(GuardedHandler { guard, handler }),
+            None => handler,
+        }
+    }
+
+    /// Asks the peers whether a copy of this node's directory has taken its place.
+    ///
+    /// # Errors
+    /// If one says so. The node must be stopped.
+    #[doc(hidden)]
+    pub async fn check_incarnation(&self) -> Result<(), JoinFailure> {
+        let Some(guard) = &self.core.incarnation else { return Ok(()) };
+        guard.check(self.core.other_nodes()).await;
+        guard.refusal().map_or(Ok(()), |reason| Err(JoinFailure::Refused(reason.clone())))
+    }
+
+    /// Waits until the node has been removed from the cluster, and has left all of its groups.
+    pub async fn removed(&self) {
+        let _ = self.core.has_left.subscribe().wait_for(|has_left| *has_left).await;
     }
 
     /// Its groups, by id.

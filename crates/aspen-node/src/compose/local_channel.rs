@@ -46,6 +46,14 @@ impl LocalChannel {
             )
     }
 
+    fn unless_hidden<'a>(&self, peer: &'a PeerAddress) -> Result<&'a PeerAddress, CallError> {
+        if self.core.directory.is_hidden_key(peer.endpoint) {
+            let detail = "it has not accepted this node at its new address yet";
+            return Err(CallError::Unreachable(detail.to_owned()));
+        }
+        Ok(peer)
+    }
+
     fn caller(&self) -> Caller {
         Caller { endpoint: self.core.endpoint, rights: Rights::Admin, expires_ms: None }
     }
@@ -81,7 +89,7 @@ impl Channel for LocalChannel {
     ) -> Result<ClientResponse, CallError> {
         match self.is_local(peer, &request) {
             true => self.call_locally(request, timeout).await,
-            false => self.core.links.call(peer, request, timeout).await,
+            false => self.core.links.call(self.unless_hidden(peer)?, request, timeout).await,
         }
     }
 
@@ -92,7 +100,7 @@ impl Channel for LocalChannel {
         timeout: Duration,
     ) -> Result<EncodedResponse, CallError> {
         if peer.endpoint != self.core.endpoint {
-            return self.core.links.request(peer, request, timeout).await;
+            return self.core.links.request(self.unless_hidden(peer)?, request, timeout).await;
         }
         let handling = self.service.handle_encoded(self.caller(), request);
         runtime::timeout(timeout, handling).await.map_err(|_| CallError::Timeout)

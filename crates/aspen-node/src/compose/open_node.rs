@@ -11,7 +11,9 @@ use aspen_storage::{LogError, RedbLogStore};
 use parking_lot::{Mutex, RwLock};
 
 use super::running::Running;
-use super::{ComposedNode, DiskLimits, DiskProbe, GroupParts, GroupSource, Links};
+use super::{
+    ComposedNode, DiskLimits, DiskProbe, GroupParts, GroupSource, IncarnationGuard, Links,
+};
 use crate::core::Core;
 use crate::counters::NodeCounters;
 use crate::disk_guard::DiskGuard;
@@ -74,6 +76,7 @@ pub struct OpenNode {
     running: Arc<Running>,
     finish_upgrade_after: Option<Duration>,
     verify_every: Option<Duration>,
+    incarnation: Option<Arc<IncarnationGuard>>,
 }
 
 impl OpenNode {
@@ -104,6 +107,7 @@ impl OpenNode {
                     running,
                     finish_upgrade_after,
                     verify_every,
+                    incarnation: None,
                 })
             }
             Err(error) => {
@@ -125,6 +129,14 @@ impl OpenNode {
     #[must_use]
     pub fn verify_every(self, period: Option<Duration>) -> Self {
         Self { verify_every: period, ..self }
+    }
+
+    /// Sets the guard that is the node's transport. Then call [`ComposedNode::check_incarnation`]
+    /// as soon as the node answers its peers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn guarded_by(self, incarnation: Option<Arc<IncarnationGuard>>) -> Self {
+        Self { incarnation, ..self }
     }
 
     /// Makes it a node of a cluster, for good: its log refuses any other from then on.
@@ -154,7 +166,9 @@ impl OpenNode {
             cross_shard: Default::default(),
             backup: Default::default(),
             audit: Default::default(),
-            directory: Directory::new(entry.nodes),
+            directory: Directory::new(entry.nodes).guarded_by(self.incarnation.clone()),
+            incarnation: self.incarnation,
+            address_changes: Default::default(),
             guard: Arc::new(DiskGuard::new(self.disk, self.settings.disk)),
             contention: Default::default(),
             watches: Watches::default(),
@@ -167,6 +181,7 @@ impl OpenNode {
             gateway: Default::default(),
             history: Duration::from_millis(self.settings.raft.history_ms),
             refusal: Mutex::default(),
+            has_left: Default::default(),
             lost_files: Default::default(),
         };
         core.host.groups().iter().for_each(|group| core.counters.proposals.begin(group.id()));

@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use aspen_storage::own_files::reserve_standard_streams;
+use serde::Serialize;
 
 use super::DataDirError;
 
@@ -13,6 +14,12 @@ use super::DataDirError;
 /// the new, and a reader never sees a part.
 pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> Result<(), DataDirError> {
     write(path, content).map_err(|error| DataDirError::io(path, &error))
+}
+
+/// The same for a value in JSON.
+pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), DataDirError> {
+    let json = serde_json::to_vec_pretty(value);
+    write_atomically(path, &json.map_err(|error| DataDirError::io(path, &error.into()))?)
 }
 
 fn write(path: &Path, content: &[u8]) -> std::io::Result<()> {

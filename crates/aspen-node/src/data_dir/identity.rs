@@ -7,7 +7,7 @@ use aspen_core::capability::Capabilities;
 use aspen_core::{ClusterId, NodeId, Revision, runtime};
 use serde::{Deserialize, Serialize};
 
-use super::{DataDirError, write_atomically};
+use super::{DataDirError, write_json};
 
 /// The format of a data directory.
 const FORMAT: u64 = 1;
@@ -138,10 +138,7 @@ impl Identity {
             created_ms: self.created_ms,
             capabilities: self.capabilities.clone(),
         };
-        let path = file(dir);
-        let json = serde_json::to_vec_pretty(&stored)
-            .map_err(|error| DataDirError::io(&path, &std::io::Error::other(error)))?;
-        write_atomically(&path, &json)
+        write_json(&file(dir), &stored)
     }
 
     fn decode(dir: &Path, path: &Path, bytes: &[u8]) -> Result<Self, DataDirError> {

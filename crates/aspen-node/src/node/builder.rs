@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use aspen_core::ClusterId;
+
 use crate::start::NetworkMode;
 use crate::{Config, Firewall, Node, NodeOptions, ReachSetting, SecretText, StartError};
 
@@ -23,6 +25,7 @@ use crate::{Config, Firewall, Node, NodeOptions, ReachSetting, SecretText, Start
 pub struct NodeBuilder {
     pub(crate) options: NodeOptions,
     pub(crate) network: NetworkMode,
+    pub(crate) resumes: Option<ClusterId>,
 }
 
 impl NodeBuilder {
@@ -123,6 +126,14 @@ impl NodeBuilder {
         Self { network: NetworkMode::Filtered(firewall.clone()), ..self }
     }
 
+    /// Starts only if the directory belongs to this cluster, and never founds or joins one. Use it
+    /// to restart a node that has [failed](Node::failed), because its volume may be unmounted by
+    /// then. The error [may pass](StartError::may_pass).
+    #[must_use]
+    pub fn resume(self, cluster: ClusterId) -> Self {
+        Self { resumes: Some(cluster), ..self }
+    }
+
     /// Sets any other field of [`Config`].
     #[must_use]
     pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Self {
@@ -147,6 +158,6 @@ impl From<Config> for NodeBuilder {
 
 impl From<NodeOptions> for NodeBuilder {
     fn from(options: NodeOptions) -> Self {
-        Self { options, network: NetworkMode::Open }
+        Self { options, network: NetworkMode::Open, resumes: None }
     }
 }

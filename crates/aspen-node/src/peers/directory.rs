@@ -1,6 +1,7 @@
 //! Directory of the nodes that this node knows, with their addresses.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
@@ -8,16 +9,21 @@ use aspen_core::{EndpointKey, NodeId, NodeRecord, NotLeader};
 use aspen_net::{PeerAddress, TICKET_PEERS_MAX};
 use parking_lot::RwLock;
 
+use crate::incarnation::IncarnationGuard;
+
 /// How long a node that another one named stays known although this node's replica of the registry
 /// lacks it. In that time the replica catches up, or this node asks the others again.
 const INTRODUCTION_LASTS: Duration = Duration::from_secs(60);
 
 /// The known nodes by id, this one included. Everything in it is a hint: a wrong address costs an
 /// attempt to connect, and keys are checked by the network.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Directory {
     records: RwLock<BTreeMap<NodeId, NodeRecord>>,
     introduced: RwLock<Introduced>,
+    /// Unknown processes that may be members, the latest first.
+    contacts: RwLock<Vec<PeerAddress>>,
+    guard: Option<Arc<IncarnationGuard>>,
 }
 
 /// Nodes that another node of the cluster named when this one asked, and when they expire.
@@ -31,7 +37,43 @@ impl Directory {
     /// A directory of these nodes.
     pub(crate) fn new(records: impl IntoIterator<Item = NodeRecord>) -> Self {
         let records = records.into_iter().map(|record| (record.id, record)).collect();
-        Self { records: RwLock::new(records), introduced: RwLock::default() }
+        Self { records: RwLock::new(records), ..Self::default() }
+    }
+
+    pub(crate) fn guarded_by(self, guard: Option<Arc<IncarnationGuard>>) -> Self {
+        Self { guard, ..self }
+    }
+
+    /// Returns whether a node must get no requests and no clients from here; see
+    /// [`IncarnationGuard::may_be_original`].
+    pub(crate) fn is_hidden(&self, id: NodeId) -> bool {
+        self.guard.as_ref().is_some_and(|guard| guard.may_be_original(id))
+    }
+
+    /// The same by its key.
+    pub(crate) fn is_hidden_key(&self, key: EndpointKey) -> bool {
+        self.records.read().values().any(|it| it.endpoint == key && self.is_hidden(it.id))
+    }
+
+    pub(crate) fn hidden_count(&self) -> usize {
+        self.records.read().keys().filter(|id| self.is_hidden(**id)).count()
+    }
+
+    /// Remembers whom else to ask while this node hears from no leader.
+    pub(crate) fn add_contacts(&self, peers: impl IntoIterator<Item = PeerAddress>) {
+        let mut contacts = self.contacts.write();
+        for peer in peers.into_iter().filter(|peer| !self.is_node(peer.endpoint)) {
+            contacts.retain(|known| known.endpoint != peer.endpoint);
+            contacts.insert(0, peer);
+        }
+        contacts.truncate(TICKET_PEERS_MAX);
+    }
+
+    /// Returns the contacts that have not become known nodes.
+    pub(crate) fn contacts(&self) -> Vec<PeerAddress> {
+        let mut contacts = self.contacts.write();
+        contacts.retain(|peer| !self.is_node(peer.endpoint));
+        contacts.clone()
     }
 
     /// A node, when it is known.
@@ -82,7 +124,7 @@ impl Directory {
     /// Aspen 0.1.1 cannot read a ticket that has any.
     pub(crate) fn ticket_peers(&self, first: NodeId) -> Vec<PeerAddress> {
         let records = self.records.read();
-        let others = records.values().filter(|record| record.id != first);
+        let others = records.values().filter(|it| it.id != first && !self.is_hidden(it.id));
         let ordered = records.get(&first).into_iter().chain(others);
         let unnamed = |record| PeerAddress::from(record).with_names([""; 0]);
         ordered.map(unnamed).take(TICKET_PEERS_MAX).collect()
@@ -90,6 +132,9 @@ impl Directory {
 
     /// Fills in where the leader is: the registry is newer than what a group's membership holds.
     pub(crate) fn locate(&self, mut hint: NotLeader) -> NotLeader {
+        if hint.leader.is_some_and(|leader| self.is_hidden(leader)) {
+            (hint.leader, hint.address) = (None, None);
+        }
         if let Some(record) = hint.leader.and_then(|leader| self.node(leader)) {
             hint.address = Some((record.endpoint, record.addresses));
         }

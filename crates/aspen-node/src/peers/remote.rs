@@ -102,8 +102,8 @@ pub(crate) async fn ask(
 }
 
 fn online_peer(core: &Core, node: NodeId) -> Option<PeerAddress> {
-    let record = core.directory.node(node).filter(|_| core.links.peer_online(node))?;
-    Some(PeerAddress::from(&record))
+    let is_online = core.links.peer_online(node) && !core.directory.is_hidden(node);
+    Some(PeerAddress::from(&core.directory.node(node).filter(|_| is_online)?))
 }
 
 /// Sends a request of the open set to another node; `None` if it does not respond.

@@ -1,19 +1,15 @@
 //! Metrics of all groups, as their leaders report them.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::{
     ClientRequest, ClientResponse, ControlRequest, ControlResponse, GroupId, GroupMetrics,
-    GroupRole, NodeRecord,
+    GroupRole, NodeId,
 };
-use aspen_net::PeerAddress;
 use futures_util::future::join_all;
 
 use crate::core::Core;
-
-/// How long a node may take to answer. All are asked at once.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::peers::remote;
 
 /// The metrics of each group by its leader; of two nodes that claim to lead, the one of the later
 /// term.
@@ -22,30 +18,39 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// never unsafe: the topology only names the desired members, and a group's own majority adds and
 /// removes them.
 pub(crate) async fn leaders(core: &Core) -> BTreeMap<GroupId, GroupMetrics> {
-    let others = core.directory.all().into_iter();
-    let others =
-        others.filter(|record| record.id != core.node && core.links.peer_online(record.id));
-    let told = join_all(others.map(|record| ask(core, record))).await;
+    survey(core).await.leaders
+}
+
+/// The leaders of all groups, and the nodes that have answered.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) leaders: BTreeMap<GroupId, GroupMetrics>,
+    pub(crate) answering: BTreeSet<NodeId>,
+}
+
+pub(crate) async fn survey(core: &Core) -> Survey {
+    let ask = |node| async move { Some((node, ask(core, node).await?)) };
+    let told = join_all(core.other_nodes().into_iter().map(ask)).await;
+    let told: BTreeMap<NodeId, Vec<GroupMetrics>> = told.into_iter().flatten().collect();
+    let answering = told.keys().copied().chain([core.node]).collect();
     let own = core.host.groups().into_iter().map(|group| group.metrics());
     let mut leaders: BTreeMap<GroupId, GroupMetrics> = BTreeMap::new();
-    let all = own.chain(told.into_iter().flatten());
+    let all = own.chain(told.into_values().flatten());
     for metrics in all.filter(|metrics| metrics.role == GroupRole::Leader) {
         match leaders.get(&metrics.group) {
             Some(known) if known.term >= metrics.term => {}
             _ => drop(leaders.insert(metrics.group, metrics)),
         }
     }
-    leaders
+    Survey { leaders, answering }
 }
 
 /// Asks a node for its own groups: a node reports only about itself to another one.
-async fn ask(core: &Core, record: NodeRecord) -> Vec<GroupMetrics> {
-    let request = ClientRequest::Control(ControlRequest::Status);
-    let answer = core.links.call(&PeerAddress::from(&record), request, ANSWER_TIMEOUT).await;
-    match answer {
-        Ok(ClientResponse::Control(Ok(ControlResponse::Status(status)))) => {
-            status.groups.into_iter().map(|group| group.metrics).collect()
+async fn ask(core: &Core, node: NodeId) -> Option<Vec<GroupMetrics>> {
+    match remote::ask(core, node, ClientRequest::Control(ControlRequest::Status)).await? {
+        ClientResponse::Control(Ok(ControlResponse::Status(status))) => {
+            Some(status.groups.into_iter().map(|group| group.metrics).collect())
         }
-        _ => Vec::new(),
+        _ => Some(Vec::new()),
     }
 }

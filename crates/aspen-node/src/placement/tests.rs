@@ -13,14 +13,17 @@ use aspen_sharding::placement::{
 };
 use aspen_sharding::{Epoch, ShardCount, Topology};
 
-use super::{Downtime, PlacementInput, PlacementSettings, replication, single_shard, status};
+use super::{
+    Downtime, PlacementInput, PlacementSettings, lost_meta_voters, replication, single_shard,
+    status,
+};
 use crate::registry::Registry;
 
 fn ids(raw: impl IntoIterator<Item = u64>) -> impl Iterator<Item = NodeId> {
     raw.into_iter().map(NodeId::new)
 }
 
-fn registry(nodes: u64, replication: Option<ReplicationFactor>) -> Registry {
+pub(super) fn registry(nodes: u64, replication: Option<ReplicationFactor>) -> Registry {
     let record = |id| NodeRecord { id, endpoint: EndpointKey::new([0; 32]), addresses: vec![] };
     Registry {
         nodes: ids(1..=nodes).map(|id| (id, record(id))).collect(),
@@ -29,7 +32,7 @@ fn registry(nodes: u64, replication: Option<ReplicationFactor>) -> Registry {
     }
 }
 
-fn leader(group: GroupId, voters: &[u64], learners: &[u64]) -> (GroupId, GroupMetrics) {
+pub(super) fn leader(group: GroupId, voters: &[u64], learners: &[u64]) -> (GroupId, GroupMetrics) {
     let metrics = GroupMetrics {
         group,
         node: NodeId::new(voters[0]),
@@ -144,4 +147,16 @@ fn a_long_report_says_how_much_is_left_out() {
     assert_eq!(told.len(), PLACEMENT_LINES_MAX);
     assert_eq!(told[0], "shard 0: it has no known leader");
     assert_eq!(told.last().unwrap(), "and 37 more");
+}
+
+#[test]
+fn the_meta_group_gives_up_lost_voters_only_while_it_keeps_three() {
+    let given_up = |voters: u64, lost: &[u64]| {
+        let registry = registry(5, Some(ReplicationFactor::THREE));
+        let (voters, lost) = (Vec::from_iter(ids(1..=voters)), ids(lost.to_vec()).collect());
+        lost_meta_voters(&registry, &voters, lost).into_iter().map(NodeId::get).collect::<Vec<_>>()
+    };
+    assert_eq!(given_up(5, &[1, 2]), [1, 2]);
+    assert_eq!(given_up(4, &[1, 2]), [1]);
+    assert_eq!(given_up(3, &[1, 5]), [5], "node 5 is a learner already");
 }

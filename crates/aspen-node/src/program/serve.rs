@@ -20,8 +20,8 @@ const TICKET_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The reason why a node has stopped serving.
 enum ServiceEnd {
-    /// A signal has stopped it.
-    Signal(ExitCode),
+    /// A signal has stopped it, or it was removed from the cluster.
+    Exit(ExitCode),
     /// It has stopped because a part of it failed.
     Failure,
     /// Its files were moved, removed or replaced, so a new start would find other data.
@@ -33,19 +33,22 @@ enum ServiceEnd {
 pub(crate) async fn serve(options: NodeOptions) -> Result<ExitCode, Failure> {
     start_logging(options.config())?;
     let mut signals = Signals::install()?;
-    let mut has_served = false;
+    let (mut builder, mut has_served) = (NodeBuilder::from(options.clone()), false);
     loop {
         let started = tokio::select! {
             biased;
-            started = NodeBuilder::from(options.clone()).start() => started,
+            started = builder.clone().start() => started,
             name = signals.next() => return Ok(stopped_while_down(name)),
         };
         match started {
-            Ok(node) => match serve_once(node, &options.config().dir, &mut signals).await {
-                ServiceEnd::Signal(code) => return Ok(code),
-                ServiceEnd::Failure => has_served = true,
-                ServiceEnd::LostFiles(reason) => return Err(reason.into()),
-            },
+            Ok(node) => {
+                (builder, has_served) = (builder.resume(node.cluster()), true);
+                match serve_once(node, &options.config().dir, &mut signals).await {
+                    ServiceEnd::Exit(code) => return Ok(code),
+                    ServiceEnd::Failure => {}
+                    ServiceEnd::LostFiles(reason) => return Err(reason.into()),
+                }
+            }
             Err(error) if has_served && error.may_pass() => report(&error),
             Err(error) => return Err(error.into()),
         }
@@ -88,32 +91,34 @@ async fn notify_when_ready(ticket_file: PathBuf) -> std::convert::Infallible {
 }
 
 async fn serve_once(node: Node, dir: &Path, signals: &mut Signals) -> ServiceEnd {
-    let mut lost_files = None;
-    let reason = tokio::select! {
+    let end = tokio::select! {
         biased;
-        name = signals.next() => Some(name),
-        never = notify_when_ready(dir.join("ticket")) => match never {},
-        group = node.failed() => {
-            lost_files = node.lost_files().await;
-            if lost_files.is_none() {
-            tracing::error!(%group, "a replica stopped unexpectedly; the node will restart");
-            }
-            None
+        name = signals.next() => {
+            tracing::info!(signal = name, "stopping; a second signal stops at once");
+            ServiceEnd::Exit(ExitCode::SUCCESS)
         }
+        never = notify_when_ready(dir.join("ticket")) => match never {},
+        () = node.removed() => {
+            tracing::warn!("this node was removed from the cluster; delete its data directory");
+            ServiceEnd::Exit(ExitCode::SUCCESS)
+        }
+        group = node.failed() => node.lost_files().await.map_or_else(
+            || {
+                tracing::error!(%group, "a replica stopped unexpectedly; the node will restart");
+                ServiceEnd::Failure
+            },
+            ServiceEnd::LostFiles,
+        ),
     };
-    if let Some(name) = reason {
+    if matches!(end, ServiceEnd::Exit(_)) {
         notify_systemd(NotifyState::Stopping);
-        tracing::info!(signal = name, "stopping; a second signal stops at once");
     }
     tokio::select! {
         biased;
-        () = node.shutdown() => match reason {
-            Some(_) => ServiceEnd::Signal(ExitCode::SUCCESS),
-            None => lost_files.map_or(ServiceEnd::Failure, ServiceEnd::LostFiles),
-        },
+        () = node.shutdown() => end,
         name = signals.next() => {
             tracing::warn!(signal = name, "stopped at once");
-            ServiceEnd::Signal(ExitCode::from(FAILED))
+            ServiceEnd::Exit(ExitCode::from(FAILED))
         }
     }
 }

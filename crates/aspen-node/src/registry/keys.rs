@@ -157,6 +157,18 @@ pub(crate) fn set_draining(node: NodeId, drain: bool) -> Operation {
     if drain { Operation::put(key, encode(&true)) } else { Operation::Delete { key } }
 }
 
+/// The value of a drain that ends with the node's removal. Versions before 0.1.5 only drain it.
+const LEAVING: &str = "leaving";
+
+/// Marks a node as draining, and to be removed afterwards.
+pub(crate) fn set_leaving(node: NodeId) -> Operation {
+    Operation::put(node_key(DRAINING, node), encode(&LEAVING))
+}
+
+pub(super) fn is_leaving(drain: &[u8]) -> bool {
+    decode::<String>(drain).is_some_and(|text| text == LEAVING)
+}
+
 /// Sets the zone of a node, or removes it.
 pub(crate) fn set_zone(node: NodeId, zone: Option<&Zone>) -> Operation {
     put_or_delete(node_key(ZONE, node), zone)

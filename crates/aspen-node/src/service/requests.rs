@@ -18,7 +18,7 @@ use aspen_core::request::etcd::{
 use aspen_core::request::growth::{GetGrowth, GetLatencies, GetSpace, SetGrowth};
 use aspen_core::request::health::{GetAilments, GetLeader, GetTime};
 use aspen_core::request::integrity::{GetIntegrity, GetReplicasWithoutRuns, VerifyGroup};
-use aspen_core::request::replication::{GetReplication, SetReplication};
+use aspen_core::request::replication::{GetReplication, SetReplication, SetVoting};
 use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
 use aspen_core::request::sql::SqlStatement;
 use aspen_core::request::transfers::GetTransfers;
@@ -55,6 +55,7 @@ macro_rules! handlers {
             caller: Caller,
             request: EncodedRequest,
         ) -> EncodedResponse {
+            service.wait_until_checked().await;
             let core: &Core = &service.core;
             $(if request.id() == <$request>::SPEC.id {
                 let handle = |decoded| $handler(core, caller, decoded);
@@ -80,6 +81,7 @@ handlers! {
     GetUpgradeStatus => upgrade::status,
     FinishUpgrade => upgrade::finish,
     RequireCapabilities => upgrade::require_here,
+    SetVoting => super::cluster::control::set_voting,
     SetReplication => replication::set,
     GetReplication => replication::status,
     GetConsistentRevisions => backup::consistent_revisions,

@@ -140,13 +140,7 @@ async fn resume(
     links: &dyn Links,
     cluster: ClusterId,
 ) -> Result<Entry, StartError> {
-    let ticket = match (&config.join, &config.join_file) {
-        (Some(text), _) => Some(parse(text)?),
-        // The file was for the first start and may be gone.
-        (None, Some(path)) => read_ticket(path).await.ok(),
-        (None, None) => None,
-    };
-    if let Some(mut ticket) = ticket {
+    if let Some(mut ticket) = ticket_if_present(config).await? {
         dir.require_cluster(ticket.cluster)?;
         // What was given by hand is the newer.
         ticket.peers.retain(|it| config.peer.0.iter().all(|peer| peer.endpoint != it.endpoint));
@@ -156,6 +150,21 @@ async fn resume(
     let own = links.record();
     let others = dir.peers().into_iter().filter(|node| node.id != own.id);
     Ok(Entry { cluster, nodes: others.chain([own.clone()]).collect() })
+}
+
+/// Returns the nodes that the settings name. They may have joined while this one was away.
+pub(super) async fn configured_peers(config: &Config) -> Result<Vec<PeerAddress>, StartError> {
+    let in_ticket = ticket_if_present(config).await?.into_iter().flat_map(|ticket| ticket.peers);
+    Ok(config.peer.0.iter().map(PeerAddress::from).chain(in_ticket).collect())
+}
+
+async fn ticket_if_present(config: &Config) -> Result<Option<Ticket>, StartError> {
+    Ok(match (&config.join, &config.join_file) {
+        (Some(text), _) => Some(parse(text)?),
+        // The file was for the first start and may be gone.
+        (None, Some(path)) => read_ticket(path).await.ok(),
+        (None, None) => None,
+    })
 }
 
 async fn ticket(config: &Config) -> Result<Option<Ticket>, StartError> {

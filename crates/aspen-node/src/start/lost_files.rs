@@ -1,4 +1,4 @@
-//! Stops a node whose open files were moved, removed or replaced.
+//! Stops a node whose open files were moved, removed or replaced, or superseded by a copy.
 //!
 //! Writes to such files still succeed, but the next start would not find them.
 
@@ -28,14 +28,17 @@ impl Started {
 
 /// Waits until a check has failed.
 pub(crate) async fn wait(core: &Core) {
-    while core.lost_files.get().is_none() {
+    while core.stop_reason().is_none() {
         runtime::sleep(CHECK_INTERVAL).await;
     }
 }
 
 async fn watch(core: Arc<Core>, storage: Arc<Storage>, running: Weak<Running>) {
-    while check(&core, &storage).await.is_none() {
-        runtime::sleep(CHECK_INTERVAL).await;
+    loop {
+        match check(&core, &storage).await {
+            Some(reason) => break tracing::error!("{reason}"),
+            None => runtime::sleep(CHECK_INTERVAL).await,
+        }
     }
     let Some(running) = running.upgrade() else { return };
     // Detached, because stopping the tasks cancels this one.
@@ -54,9 +57,7 @@ async fn check(core: &Core, storage: &Storage) -> Option<String> {
             "node {} has stopped: {error}; see \"Moved or removed files\" in docs/recovery.md",
             core.node
         );
-        if core.lost_files.set(reason.clone()).is_ok() {
-            tracing::error!("{reason}");
-        }
+        core.lost_files.get_or_init(|| reason);
     }
-    core.lost_files.get().cloned()
+    core.stop_reason().cloned()
 }

@@ -8,14 +8,15 @@ use aspen_net::Ticket;
 use aspen_storage::own_files::OpenedPath;
 use async_trait::async_trait;
 
-use crate::compose::PeerSink;
-use crate::data_dir::{DataDir, DataDirError, Identity, write_atomically};
+use crate::compose::{AcquaintanceSink, Acquaintances, PeerSink};
+use crate::data_dir::{DataDir, DataDirError, Identity, write_atomically, write_json};
 
 /// Keeps the peers for the next run, and the ticket for clients.
 pub(super) struct PeerFiles {
     dir: PathBuf,
     opened: OpenedPath,
     peers: PathBuf,
+    acquaintances: PathBuf,
     ticket: PathBuf,
     upgraded_ms: u64,
 }
@@ -27,6 +28,7 @@ impl PeerFiles {
             dir: dir.path().to_owned(),
             opened: dir.opened.clone(),
             peers: dir.peers_file(),
+            acquaintances: dir.acquaintances_file(),
             ticket: dir.ticket_file(),
             upgraded_ms: dir.upgraded_ms,
         }
@@ -55,6 +57,14 @@ impl PeerSink for PeerFiles {
 
     fn upgraded_ms(&self) -> Option<u64> {
         Some(self.upgraded_ms)
+    }
+}
+
+#[async_trait]
+impl AcquaintanceSink for PeerFiles {
+    async fn save_acquaintances(&self, acquaintances: Acquaintances) -> bool {
+        let path = self.acquaintances.clone();
+        save(self.opened.clone(), "peers' starts", move || write_json(&path, &acquaintances)).await
     }
 }
 

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::capability::Capabilities;
-use aspen_core::{JoinOptions, JoinRequest, runtime};
+use aspen_core::{JoinOptions, JoinRequest, NodeRecord, PeerRejection, TransportError, runtime};
 use aspen_net::PeerAddress;
+use futures_util::future::join_all;
 
 use super::zone::register_zone;
 use crate::core::Core;
 use crate::peers::join::{JoinAnswer, ask_any};
 use crate::registry::{self, ChangeError, Registry};
+use crate::service::cluster::join::says_node_has_left;
 use crate::upgrade;
 
 /// How often to compare while the registry is up to date.
@@ -22,6 +24,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// How often to ask the others: after a welcome, this node's replica learns of it with a delay.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
+/// How often the meta group's leader calls the members that do not answer its heartbeats.
+const CALL_SILENT_EVERY: Duration = Duration::from_secs(3);
+
 /// The registration of this node, by its own replica of the registry.
 enum RegistrationState {
     /// It is registered with its current addresses.
@@ -29,7 +34,9 @@ enum RegistrationState {
     /// The same, but it hears from no leader. It may have been away while new nodes joined, and
     /// refuse the leader because it does not know it.
     WithoutLeader,
-    /// It was removed from the cluster, or lacks an enabled capability.
+    /// It was removed from the cluster, but may still be a member of groups.
+    Removed,
+    /// It lacks an enabled capability.
     Refused(String),
     /// It is not registered, or with other addresses, or the replica cannot tell.
     Unknown,
@@ -39,12 +46,20 @@ enum RegistrationState {
 /// addresses.
 pub(super) async fn announce(core: Arc<Core>) {
     let mut ask_after = runtime::now() + ASK_EVERY;
-    loop {
+    while !*core.has_left.borrow() {
         match registration_state(&core).await {
             RegistrationState::Registered => {
                 *core.refusal.lock() = None;
                 register_zone(&core).await;
                 ask_after = runtime::now() + ASK_EVERY;
+                runtime::sleep(COMPARE_EVERY).await;
+            }
+            RegistrationState::Removed => {
+                *core.refusal.lock() = Some("this node was removed from the cluster".to_owned());
+                // Only the leader can tell when it has left.
+                if !core.leads_meta() && !core.meta().hears_leader() {
+                    let _ = register(&core).await;
+                }
                 runtime::sleep(COMPARE_EVERY).await;
             }
             RegistrationState::Refused(reason) => {
@@ -65,7 +80,7 @@ pub(super) async fn announce(core: Arc<Core>) {
 async fn registration_state(core: &Core) -> RegistrationState {
     let (own, registry) = (core.record(), core.current_registry().await);
     if registry.removed.contains_key(&own.id) {
-        return RegistrationState::Refused("this node was removed from the cluster".to_owned());
+        return RegistrationState::Removed;
     }
     if let Err(reason) = upgrade::check_member(&registry, &Capabilities::supported()) {
         return RegistrationState::Refused(reason);
@@ -80,22 +95,35 @@ async fn registration_state(core: &Core) -> RegistrationState {
 async fn try_to_register(core: &Core) {
     match register(core).await {
         Ok(()) => tracing::info!("registered this node's current address"),
-        Err(cause) => tracing::info!(cause, "this node cannot be registered yet"),
+        Err(cause) => tracing::info!(
+            cause,
+            "this node cannot be registered yet; if its peers were replaced and it has moved, \
+             start it with a current ticket in `join`"
+        ),
     }
 }
 
 async fn register(core: &Core) -> Result<(), String> {
     let own = core.record();
     if core.leads_meta() {
-        let decide = |_: &Registry| Ok::<_, ()>(registry::registration(&own));
+        let decide = |registry: &Registry| match registry.removed.contains_key(&own.id) {
+            true => Err(()),
+            false => Ok(registry::registration(&own)),
+        };
         return match registry::change(&core.meta(), decide).await {
-            Ok(_) => Ok(()),
+            Ok(before) => {
+                if before.nodes.get(&own.id) != Some(&own) {
+                    core.address_changes.note(own.id);
+                }
+                Ok(())
+            }
             Err(ChangeError::Refused(())) => Ok(()),
             Err(error) => Err(error.to_string()),
         };
     }
     let others = core.directory.all().into_iter().filter(|record| record.id != own.id);
-    let peers: Vec<PeerAddress> = others.map(|record| PeerAddress::from(&record)).collect();
+    let known = join_all(others.map(|record| unless_copy(core, record))).await;
+    let peers: Vec<_> = known.into_iter().flatten().chain(core.directory.contacts()).collect();
     let request = JoinRequest { node: own, cluster: Some(core.cluster) };
     match ask_any(&*core.links, &peers, &request, &JoinOptions::current()).await {
         JoinAnswer::Welcome { nodes, .. } => {
@@ -105,9 +133,45 @@ async fn register(core: &Core) -> Result<(), String> {
             Ok(())
         }
         JoinAnswer::Refused(refusal) => {
+            core.has_left.send_replace(says_node_has_left(&refusal));
             *core.refusal.lock() = Some(refusal.clone());
             Err(refusal)
         }
         JoinAnswer::NotNow(cause) => Err(cause),
+    }
+}
+
+/// Returns a peer's address if this process may register through it. A copy must not overwrite the
+/// original's address. A peer that has removed this node cannot be greeted, and says so when asked.
+async fn unless_copy(core: &Core, peer: NodeRecord) -> Option<PeerAddress> {
+    let address = PeerAddress::from(&peer);
+    let Some(guard) = &core.incarnation else { return Some(address) };
+    match guard.greet(peer.id).await {
+        Ok(()) | Err(TransportError::Rejected { rejection: PeerRejection::NotMember(_), .. }) => {
+            Some(address)
+        }
+        Err(_) => None,
+    }
+}
+
+/// Introduces the meta group's leader to silent members, until it is dropped. One that was away
+/// while all of its peers were replaced accepts only connections that prove the cookie.
+pub(super) async fn call_silent_members(core: Arc<Core>) {
+    loop {
+        runtime::sleep(CALL_SILENT_EVERY).await;
+        if !core.leads_meta() {
+            continue;
+        }
+        let (registry, heard) = (core.registry(), core.meta().heard());
+        let silent = registry.nodes.values().filter(|it| {
+            it.id != core.node && !heard.contains(&it.id) && !core.directory.is_hidden(it.id)
+        });
+        let call = |member: &NodeRecord| {
+            let (core, address) = (&core, PeerAddress::from(member));
+            let request = JoinRequest { node: core.record(), cluster: Some(core.cluster) };
+            async move { core.links.join(&address, request, CALL_SILENT_EVERY).await }
+        };
+        let calls: Vec<_> = silent.map(call).collect();
+        join_all(calls).await;
     }
 }

@@ -22,8 +22,16 @@ const CHECK_MEMBERS_EVERY: Duration = Duration::from_secs(1);
 /// Follows the registry and the groups' members until it is dropped.
 pub(super) async fn keep_current(core: Arc<Core>, sink: Option<Arc<dyn PeerSink>>) {
     let (mut ticket_is_current, mut idle) = (false, IdlePeriod::default());
+    let mut hidden = 0;
     loop {
         let registry = core.current_registry().await;
+        if std::mem::replace(&mut hidden, core.directory.hidden_count()) != hidden {
+            ticket_is_current = false;
+        }
+        if *core.has_left.borrow() {
+            // Former peers would log each attempt to connect.
+            return core.links.set_peers(vec![core.record()]);
+        }
         if !idle.lasts(&registry)
             && core.directory.replace(known_nodes(&core, &registry, &mut idle))
         {
@@ -38,6 +46,19 @@ pub(super) async fn keep_current(core: Arc<Core>, sink: Option<Arc<dyn PeerSink>
             ticket_is_current = save_ticket(&core, &**sink).await;
         }
         wait_for_change(&core).await;
+    }
+}
+
+/// Greets the peers that have not accepted this process, until it is dropped.
+pub(super) async fn greet_all(core: Arc<Core>) {
+    let Some(guard) = &core.incarnation else { return };
+    loop {
+        for peer in core.other_nodes() {
+            if !guard.is_accepted_by(peer) && core.links.peer_online(peer) {
+                drop(guard.greet(peer));
+            }
+        }
+        runtime::sleep(CHECK_EVERY).await;
     }
 }
 

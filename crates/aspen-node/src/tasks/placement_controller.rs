@@ -6,16 +6,20 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{GroupId, GroupMetrics, Operation, ResizePhase, Revision, Term};
+use aspen_core::{
+    ControlError, GroupId, GroupMetrics, Operation, PLACEMENT_LINES_MAX, ResizePhase, Revision,
+    Term,
+};
 use aspen_sharding::Topology;
 use aspen_sharding::placement::{Blocked, PlacementJournal, PlacementReport, Plan};
 
 use crate::core::Core;
 use crate::placement::{
-    Downtime, NodeHealth, PlacementInput, PlacementResult, add_etcd_status, leaders, replication,
-    single_shard, status,
+    Downtime, NodeHealth, PlacementInput, PlacementResult, Survey, add_etcd_status, removal,
+    replication, single_shard, status, survey,
 };
 use crate::registry::{self, ChangeError, Registry};
+use crate::service::cluster::replacement::SILENCE_MIN;
 
 /// How often to compare.
 const COMPARE_EVERY: Duration = Duration::from_millis(200);
@@ -29,18 +33,30 @@ pub(super) async fn run(core: Arc<Core>) {
     let mut controller = None;
     loop {
         runtime::sleep(COMPARE_EVERY).await;
+        observe_downtime(&core);
         match core.leads_meta() {
             true => {
                 controller.get_or_insert_with(PlacementController::default).compare(&core).await
             }
-            // A successor starts without what this leader has observed, and so does this node when
-            // it leads again.
             false if controller.take().is_some() => {
                 *core.placement.result.lock() = PlacementResult::default();
-                *core.placement.downtime.lock() = Downtime::default();
             }
             false => {}
         }
+    }
+}
+
+/// Every node keeps these times, so that a change of the leader does not restart them. A node that
+/// is cut off itself learns nothing about the others.
+fn observe_downtime(core: &Core) {
+    let registry = core.registry();
+    let answers = |node| node == core.node || core.links.peer_online(node);
+    let nodes = registry.nodes.keys().copied();
+    let has_company = nodes.clone().any(|node| node != core.node && answers(node));
+    let mut downtime = core.placement.downtime.lock();
+    match has_company || core.leads_meta() {
+        true => downtime.observe(nodes, answers, runtime::now()),
+        false => *downtime = Downtime::default(),
     }
 }
 
@@ -60,32 +76,29 @@ struct Outdated;
 impl PlacementController {
     async fn compare(&mut self, core: &Core) {
         let (registry, now, term) = (core.registry(), runtime::now(), core.meta().metrics().term);
-        let nodes = registry.nodes.keys().copied();
-        let answers = |node| node == core.node || core.links.peer_online(node);
-        core.placement.downtime.lock().observe(nodes, answers, now);
+        let answers = |node| core.links.peer_online(node);
         let written = match &registry.topology {
             None => write_first_topology(core, &registry, term).await,
             Some(topology) => {
-                let input = PlacementInput::new(
-                    &registry,
-                    &core.placement.downtime.lock(),
-                    now,
-                    core.placement.settings,
-                );
-                if self.is_at_rest(&registry, &input, now) {
+                let settings = core.placement.settings;
+                let input =
+                    PlacementInput::new(&registry, &core.placement.downtime.lock(), now, settings)
+                        .with_removed(answers);
+                if registry.leaving.is_empty() && self.is_at_rest(&registry, &input, now) {
                     return;
                 }
-                let leaders = leaders(core).await;
-                let plan = input.plan(topology, &leaders);
-                let next = plan_next(&registry, &input, &leaders);
+                let survey = survey(core).await;
+                let plan = input.plan(topology, &survey.leaders);
+                let next = plan_next(&registry, &input, &survey.leaders);
                 self.journal.observe(&plan);
-                let (etcd, etcd_report) = plan_etcd(&registry, &input, &leaders);
+                let (etcd, etcd_report) = plan_etcd(&registry, &input, &survey.leaders);
                 let others_at_rest = next.is_at_rest && etcd.is_at_rest;
                 self.note(core, &registry, &input, (&plan, others_at_rest), now);
                 if let Some(report) = etcd_report {
                     add_etcd_status(&mut core.placement.result.lock().status, &report);
                 }
-                let changes = next.change.into_iter().chain(etcd.change).collect();
+                let mut changes = finish_removal(core, &registry, &survey, self.at_rest.is_some());
+                changes.extend(next.change.into_iter().chain(etcd.change));
                 self.carry_out(core, &registry, topology, (&plan, changes), term).await
             }
         };
@@ -140,6 +153,28 @@ impl PlacementController {
         self.journal.begin(&plan.steps);
         Ok(())
     }
+}
+
+/// Returns the operations that remove one leaving node, and reports what the others wait for.
+fn finish_removal(
+    core: &Core,
+    registry: &Registry,
+    survey: &Survey,
+    is_at_rest: bool,
+) -> Vec<Operation> {
+    let stopped = core.placement.downtime.lock().down_for(SILENCE_MIN, runtime::now());
+    let status = &mut core.placement.result.lock().status;
+    for &node in &registry.leaving {
+        match removal::finish(registry, survey, node, is_at_rest || stopped.contains(&node)) {
+            Ok(Some(operations)) => return operations,
+            Ok(None) => status.under_way.push(format!("node {node} leaves the cluster")),
+            Err(ControlError::Invalid(problem)) => status.blocked.push(problem),
+            Err(error) => status.blocked.push(error.to_string()),
+        }
+        status.under_way.truncate(PLACEMENT_LINES_MAX);
+        status.blocked.truncate(PLACEMENT_LINES_MAX);
+    }
+    Vec::new()
 }
 
 fn has_nothing_to_do(plan: &Plan) -> bool {

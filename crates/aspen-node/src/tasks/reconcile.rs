@@ -15,6 +15,7 @@ use super::idle_period::IdlePeriod;
 use super::leadership::PreferredLeader;
 use crate::core::Core;
 use crate::peers::remote::members_of;
+use crate::placement::lost_meta_voters;
 use crate::registry::{GroupEra, Registry};
 
 /// How often to compare. A new node waits about this long for each of its steps.
@@ -149,8 +150,11 @@ async fn decide(
     // A removed node votes until it is taken out.
     let nodes = registry.nodes.keys().chain(&metrics.voters).copied();
     let online = nodes.filter(|node| *node == core.node || answers(node)).collect();
-    let mut avoid = avoid.clone();
+    let (mut avoid, mut desired) = (avoid.clone(), registry.desired_members(group.id()));
     if group.id() == GroupId::META {
+        let patience = core.placement.settings.replace_after;
+        let lost = core.placement.downtime.lock().down_for(patience, runtime::now());
+        desired.voters = &desired.voters - &lost_meta_voters(registry, &metrics.voters, lost);
         avoid.extend(removed_elsewhere(core, registry, &metrics.voters).await);
         avoid.extend(removed_elsewhere(core, registry, &metrics.learners).await);
     }
@@ -161,7 +165,7 @@ async fn decide(
     let view = MembershipView {
         nodes: &registry.nodes,
         removed: &registry.removed.keys().copied().collect(),
-        desired: &registry.desired_members(group.id()),
+        desired: &desired,
         metrics: &metrics,
         online: &online,
         avoid: &avoid,

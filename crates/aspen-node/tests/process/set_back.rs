@@ -13,13 +13,19 @@ use crate::cluster::{
     voters_everywhere,
 };
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     // SQLite removes its write-ahead logs shortly after a shutdown, which can fail a copy.
     let is_copied = (0..5).any(|_| {
         let _ = std::fs::remove_dir_all(to);
         Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success()
     });
     assert!(is_copied);
+}
+
+/// As if the copy had been taken during the node's last run, which its peers cannot recognize.
+fn set_back(saved: &Path, dir: &Path) {
+    std::fs::copy(dir.join("starts.json"), saved.join("starts.json")).unwrap();
+    copy(saved, dir);
 }
 
 async fn count(client: &Client) -> Option<u64> {
@@ -43,7 +49,7 @@ async fn process_a_node_that_was_set_back_says_so_and_is_told_to_join_anew() {
     }
     status_until(&nodes[0], |status| voters_everywhere(status, &[1, 2, 3])).await;
     nodes.pop().unwrap().shutdown().await;
-    copy(&saved, &dirs.dir(3));
+    set_back(&saved, &dirs.dir(3));
     let ops = free_address();
     nodes.push(dirs.builder(3).ops_listen(ops).start().await.unwrap());
 
@@ -74,7 +80,7 @@ async fn process_no_two_reads_contradict_each_other_after_a_majority_was_set_bac
         set(&nodes[1], &format!("k/{n}"), "v").await;
     }
     stop(nodes).await;
-    copy(&saved, &dirs.dir(3));
+    set_back(&saved, &dirs.dir(3));
 
     let without: Vec<Node> =
         vec![dirs.builder(2).start().await.unwrap(), dirs.builder(3).start().await.unwrap()];

@@ -28,8 +28,9 @@ const GROUPS_NAMED_MAX: usize = 4;
 /// The findings of two looks at a cluster.
 pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Finding> {
     let checks =
-        [majorities, leaders, versions, upgrade, restore, resize, clocks, zones, voters, checksums];
+        [majorities, leaders, versions, upgrade, restore, resize, clocks, zones, checksums];
     let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
+    findings.extend(voters(earlier, sample));
     findings.extend(sample.sick().map(sickness));
     findings.extend(super::growth::examine(sample));
     findings.extend(damage(sample));
@@ -75,6 +76,11 @@ fn sickness((ailment, problem): (&Ailment, String)) -> Finding {
         Ailment::MIGRATION_BLOCKED => {
             ("migration_blocked", "the replica keeps serving; make room for a copy of its state")
         }
+        Ailment::COPIED_NODE => (
+            "copied_node",
+            "make sure that only one machine runs that node; see \"Copied directories\" in \
+             docs/recovery.md",
+        ),
         Ailment::APPLY_LAG => (
             "lag",
             "do not restart another node until it has caught up; if the lag grows, check its disk \
@@ -152,7 +158,12 @@ fn groups_where(
 }
 
 fn majorities(sample: &ClusterSample) -> Option<Finding> {
-    let answers = |group: &GroupMetrics| has_majority(group, |id| is_online(&sample.status, id));
+    let answers = |group: &GroupMetrics| {
+        // The node that gave the status may be cut off from voters that the group's own node reaches.
+        let report = sample.report(group.node);
+        let is_connected = |id| report.is_some_and(|it| !it.disconnected_peers.contains(&id));
+        has_majority(group, |id| is_online(&sample.status, id) || is_connected(id))
+    };
     let groups = groups_where(sample, |group| !group.is_some_and(answers))?;
     let action = match sample.status.nodes.iter().all(|it| is_online(&sample.status, it.record.id))
         && sample.quarantined().next().is_some()
@@ -254,10 +265,25 @@ fn zones(sample: &ClusterSample) -> Option<Finding> {
     })
 }
 
-fn voters(sample: &ClusterSample) -> Option<Finding> {
-    let groups = groups_where(sample, |group| group.is_some_and(|it| it.voters.len() < 3))?;
-    let action = "in production, use at least three nodes and a `replication` of 3 or 5";
-    Some(Note.of("few_voters", format!("the loss of one node would stop {groups}"), action))
+fn voters(earlier: &ClusterSample, sample: &ClusterSample) -> Option<Finding> {
+    let is_small = |group: &GroupMetrics| group.voters.len() < 3;
+    let groups = groups_where(sample, |group| group.is_some_and(is_small))?;
+    let problem = format!("the loss of one node would stop {groups}");
+    // A new node is a learner for a moment, and a gateway is one in etcd's group for good.
+    let stays_learner = |id: &NodeId| {
+        let is_learner = |it: &GroupMetrics| it.learners.contains(id);
+        is_online(&sample.status, *id)
+            && [earlier, sample].iter().all(|it| it.group(GroupId::META).is_some_and(is_learner))
+    };
+    let small = sample.groups().filter(|group| is_small(group));
+    let learners: BTreeSet<_> = small.flat_map(|it| &it.learners).copied().collect();
+    let learners: Vec<NodeId> = learners.into_iter().filter(stays_learner).collect();
+    if learners.is_empty() {
+        let action = "in production, use at least three nodes and a `replication` of 3 or 5";
+        return Some(Note.of("few_voters", problem, action));
+    }
+    let problem = format!("{problem}, while these nodes are learners: {}", ids(&learners));
+    Some(Warning.of("few_voters", problem, "promote one with `aspen cluster add-node ID`"))
 }
 
 fn lag(earlier: &ClusterSample, sample: &ClusterSample, id: NodeId) -> Option<Finding> {

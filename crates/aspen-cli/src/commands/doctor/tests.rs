@@ -27,6 +27,27 @@ fn fall_behind(sample: &mut ClusterSample) {
     followers.get_mut(&NodeId::new(2)).unwrap().lag_entries = 5_000;
 }
 
+fn keep_a_learner(sample: &mut ClusterSample) {
+    for group in sample.status.groups.iter_mut().map(|group| &mut group.metrics) {
+        group.learners = group.voters.split_off(2);
+    }
+}
+
+#[test]
+fn a_group_whose_leader_reaches_a_majority_is_not_lost() {
+    let findings = |is_cut_off: bool| {
+        let fault = |sample: &mut ClusterSample| {
+            sample.status.nodes[1..].iter_mut().for_each(|node| node.state = NodeState::Offline);
+            sample.status.groups.iter_mut().for_each(|it| it.metrics.node = NodeId::new(1));
+            let others = [2, 3].map(NodeId::new).into_iter().filter(|_| is_cut_off);
+            sample.reports[0].disconnected_peers = others.collect();
+        };
+        judge(fault).0
+    };
+    assert_eq!(findings(false), ["offline", "offline"]);
+    assert!(findings(true).contains(&"no_majority"));
+}
+
 fn multiply_shards(sample: &mut ClusterSample) {
     for map in sample.status.shards.iter_mut() {
         map.shards = map.shards.iter().cycle().take(25).cloned().collect();
@@ -42,7 +63,7 @@ fn plan_growth(sample: &mut ClusterSample) {
 #[test]
 fn each_fault_of_a_cluster_has_its_finding_and_exit_code() {
     type Fault = fn(&mut ClusterSample);
-    let faults: [(Fault, &str, u8); 23] = [
+    let faults: [(Fault, &str, u8); 25] = [
         (|it| it.status.nodes[2].state = NodeState::Offline, "offline", 6),
         (|it| it.status.groups[1].metrics.role = GroupRole::Candidate, "no_leader", 3),
         (|it| it.status.groups.truncate(2), "no_majority", 3),
@@ -64,6 +85,8 @@ fn each_fault_of_a_cluster_has_its_finding_and_exit_code() {
         (|sample| ail(sample, "of_a_later_version", false), "ailing", 6),
         (|it| it.status.groups[1].metrics.voters.truncate(2), "few_voters", 0),
         (|it| it.reports[1].groups[0].state_bytes = 1 << 40, "growth", 0),
+        (|sample| ail(sample, "copied_node", false), "copied_node", 6),
+        (keep_a_learner, "few_voters", 6),
         (multiply_shards, "many_shards", 6),
         (plan_growth, "automatic_growth", 0),
     ];

@@ -6,23 +6,22 @@
 
 mod placement_requests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aspen_core::request::RequestError;
+use aspen_core::request::replication::SetVoting;
 use aspen_core::{
     Caller, ClusterController, ControlError, ControlRequest, ControlResponse, GroupId,
-    GroupMetrics, NodeId, NotLeader, Operation, ReadError, Rights, ShardMap, WriteError,
-    WriteFailure, runtime,
+    GroupMetrics, NodeId, Operation, ReadError, Rights, ShardMap, WriteError, WriteFailure,
+    runtime,
 };
-
-use aspen_sharding::ShardPlacement;
-use aspen_sharding::placement::{DesiredMembers, MoveRequest, ReplicationFactor};
+use aspen_sharding::placement::{DesiredMembers, MoveRequest};
 
 use super::wait_for_members::{wait_for_members, wait_for_shard_members};
 use super::{connect_peer, node_reports, status};
 use crate::core::Core;
-use crate::placement::leaders;
-use crate::placement::placement_name;
+use crate::placement::{removal, survey};
 use crate::registry::{self, ChangeError, Registry};
 use crate::resize;
 
@@ -49,18 +48,23 @@ pub(crate) async fn run(core: &Core, caller: Caller, request: ControlRequest) ->
             limit_grant(caller, rights, ttl_ms).and_then(|grant| ticket(core, grant))
         }
         ControlRequest::Init { group, members } => done(core.host.init(group, members).await),
-        ControlRequest::AddLearner { node } => add_learner(core, node).await,
-        ControlRequest::ChangeMembership { voters } => change_membership(core, voters).await,
-        ControlRequest::RemoveNode { node } => remove_node(core, node).await,
+        ControlRequest::AddLearner { node } => while_staying(core, add_learner(core, node)).await,
+        ControlRequest::ChangeMembership { voters } => {
+            while_staying(core, change_membership(core, voters)).await
+        }
+        ControlRequest::RemoveNode { node } => while_staying(core, remove_node(core, node)).await,
         ControlRequest::TransferLeader { group, to } => {
             done(core.host.transfer_leader(group, to).await)
         }
         ControlRequest::MoveShard { shard, from, to } => {
-            placement_requests::move_shard(core, shard, MoveRequest { from, to }).await
+            let wanted = MoveRequest { from, to };
+            while_staying(core, placement_requests::move_shard(core, shard, wanted)).await
         }
-        ControlRequest::BalanceShards => placement_requests::balance(core).await,
+        ControlRequest::BalanceShards => {
+            while_staying(core, placement_requests::balance(core)).await
+        }
         ControlRequest::DrainNode { node, drain } => {
-            placement_requests::drain(core, node, drain).await
+            while_staying(core, placement_requests::drain(core, node, drain)).await
         }
         ControlRequest::NodeReports => {
             Ok(ControlResponse::NodeReports(node_reports::collect(core, caller).await))
@@ -114,12 +118,27 @@ fn done(result: Result<(), ControlError>) -> Outcome {
     result.map(|()| ControlResponse::Done)
 }
 
+pub(crate) async fn set_voting(
+    core: &Core,
+    _: Caller,
+    wanted: SetVoting,
+) -> Result<(), RequestError> {
+    core.require_meta_leader()?;
+    let decide = |registry: &Registry| match decide_voting(registry, wanted) {
+        Err(ControlError::Invalid(detail)) => Err(RequestError::invalid(detail)),
+        decided => decided.map_err(|error| RequestError::invalid(error.to_string())),
+    };
+    registry::change(&core.meta(), decide).await?;
+    core.registry.changed.notify_one();
+    Ok(())
+}
+
+/// Waits until a node is a member of its groups, and votes there only if it should.
 async fn add_learner(core: &Core, node: NodeId) -> Outcome {
     request(core, |registry| require_registered(registry, node).map(|()| Vec::new())).await?;
-    wait_for_all_groups(core, |desired, metrics| {
-        !desired.members.contains(&node)
-            || metrics.voters.contains(&node)
-            || metrics.learners.contains(&node)
+    wait_for_all_groups(core, |desired, metrics| match desired.voters.contains(&node) {
+        true => metrics.voters.contains(&node),
+        false => !desired.members.contains(&node) || metrics.learners.contains(&node),
     })
     .await
 }
@@ -127,48 +146,73 @@ async fn add_learner(core: &Core, node: NodeId) -> Outcome {
 async fn change_membership(core: &Core, voters: BTreeSet<NodeId>) -> Outcome {
     request(core, |registry| decide_voters(registry, &voters)).await?;
     wait_for_all_groups(core, |desired, metrics| {
-        desired.voters.iter().eq(metrics.voters.iter().copied().collect::<BTreeSet<_>>().iter())
+        // A node that is down is promoted when it returns.
+        let is_promoted = |it| metrics.voters.contains(it) || !core.links.peer_online(*it);
+        desired.voters.iter().all(is_promoted)
+            && metrics.voters.iter().all(|voter| desired.voters.contains(voter))
     })
     .await
 }
 
 async fn remove_node(core: &Core, node: NodeId) -> Outcome {
-    if core.leads_meta() && node == core.node {
-        return hand_over(core).await;
-    }
     core.require_meta_leader()?;
-    let leaders = leaders(core).await;
+    let survey = survey(core).await;
     request(core, |registry| {
-        let removal = decide_removal(registry, node)?;
-        // A repeated request changes nothing.
-        if !removal.is_empty() {
-            require_other_replicas(registry, &leaders, node)?;
+        // The request may be repeated after a lost answer.
+        if registry.removed.contains_key(&node) {
+            return Ok(Vec::new());
         }
-        Ok(removal)
+        require_registered(registry, node)?;
+        removal::begin(registry, &survey, node)
     })
     .await?;
-    wait_for_all_groups(core, |desired, metrics| {
-        let is_member = metrics.voters.contains(&node) || metrics.learners.contains(&node);
-        !is_member && !desired.members.contains(&node)
+    let gone = async {
+        wait_until_removed(core, node).await?;
+        wait_for_all_groups(core, |_, it| {
+            !it.voters.contains(&node) && !it.learners.contains(&node)
+        })
+        .await
+    };
+    runtime::timeout(MEMBERSHIP_TIMEOUT, gone).await.unwrap_or_else(|_| {
+        Err(ControlError::Timeout(format!(
+            "node {node} has not left within {} s; the request stays in force, see the status, and \
+             keep the node running until it stops by itself",
+            MEMBERSHIP_TIMEOUT.as_secs()
+        )))
     })
-    .await
 }
 
-/// A node cannot remove itself, since it would not learn of the result. It makes another node the
-/// leader, and redirects the caller there.
-async fn hand_over(core: &Core) -> Outcome {
-    let voters = core.meta().metrics().voters;
-    let online = |id: &&NodeId| **id != core.node && core.links.peer_online(**id);
-    let Some(to) = voters.iter().find(online).copied() else {
-        let detail = "no other voter is online; make another node a voter first";
-        return Err(ControlError::Invalid(detail.to_owned()));
+async fn wait_until_removed(core: &Core, node: NodeId) -> Result<(), ControlError> {
+    loop {
+        match core.latest_registry().await {
+            Ok(registry) if registry.removed.contains_key(&node) => return Ok(()),
+            Ok(registry) if !registry.leaving.contains(&node) => {
+                return Err(ControlError::Invalid(format!(
+                    "the removal of node {node} was cancelled by `drain-node --undo`"
+                )));
+            }
+            Ok(_) | Err(_) => runtime::sleep(CHECK_EVERY).await,
+        }
+    }
+}
+
+/// Redirects the caller of a waiting request once this node is leaving and another one leads,
+/// because this node would not learn the result.
+async fn while_staying(core: &Core, waiting: impl Future<Output = Outcome>) -> Outcome {
+    let replaced = async {
+        loop {
+            runtime::sleep(CHECK_EVERY).await;
+            let is_leaving = core.registry().leaving.contains(&core.node) || !core.is_member();
+            if let Some(hint) = core.require_meta_leader().err().filter(|_| is_leaving) {
+                return Err(hint.into());
+            }
+        }
     };
-    core.host.transfer_leader(GroupId::META, to).await?;
-    Err(ControlError::NotLeader(NotLeader {
-        group: GroupId::META,
-        leader: Some(to),
-        address: None,
-    }))
+    tokio::select! {
+        biased;
+        outcome = Box::pin(waiting) => outcome,
+        redirect = replaced => redirect,
+    }
 }
 
 /// Changes the desired state; only the meta group's leader can.
@@ -246,53 +290,10 @@ fn decide_voters(
     Ok(registry::set_voters((!everyone).then_some(voters)))
 }
 
-fn decide_removal(registry: &Registry, node: NodeId) -> Result<Vec<Operation>, ControlError> {
-    // The request may be repeated after a lost answer.
-    if registry.removed.contains_key(&node) {
-        return Ok(Vec::new());
-    }
-    require_registered(registry, node)?;
-    if registry.voters().iter().all(|voter| *voter == node) {
-        let detail = format!("node {node} is the last voter; make another node a voter first");
-        return Err(ControlError::Invalid(detail));
-    }
-    let record = &registry.nodes[&node];
-    Ok(registry::removal(record, registry.chosen_voters.as_ref()))
-}
-
-/// Refuses to remove a shard's only voter: nothing can be copied from a removed node.
-pub(crate) fn require_other_replicas(
-    registry: &Registry,
-    leaders: &BTreeMap<GroupId, GroupMetrics>,
-    node: NodeId,
-) -> Result<(), ControlError> {
-    // Nodes that were removed a moment ago are still listed.
-    let is_last = |members: &[NodeId]| {
-        members.iter().filter(|member| !registry.removed.contains_key(member)).eq([&node])
-    };
-    let needs_node = |shard: &&ShardPlacement| {
-        // With a factor of 1, a second replica is only joining or leaving.
-        (registry.replication == Some(ReplicationFactor::ONE) && shard.replicas.contains(&node))
-            || is_last(&shard.replicas)
-            || leaders.get(&shard.group).is_some_and(|metrics| is_last(&metrics.voters))
-    };
-    let present = registry.topology.iter().chain(&registry.etcd.topology);
-    let shards: Vec<_> =
-        present.flat_map(|it| it.shards()).filter(needs_node).map(placement_name).collect();
-    if shards.is_empty() {
-        return registry.live_placements().find(needs_node).map_or(Ok(()), |new| {
-            Err(ControlError::Invalid(format!(
-                "node {node} holds the only replica of shard {} of the running resize; drain the \
-                 node, or run `aspen shard cancel` first",
-                new.shard
-            )))
-        });
-    }
-    Err(ControlError::Invalid(format!(
-        "node {node} holds the only replica of {}; while it runs, use `aspen cluster drain-node \
-         {node}` first, or run `aspen-node recover` on another node if it is lost for good",
-        shards.join(", ")
-    )))
+fn decide_voting(registry: &Registry, request: SetVoting) -> Result<Vec<Operation>, ControlError> {
+    require_registered(registry, request.node)?;
+    let (voters, node) = (registry.voters(), BTreeSet::from([request.node]));
+    decide_voters(registry, &if request.votes { &voters | &node } else { &voters - &node })
 }
 
 #[cfg(test)]

@@ -1,8 +1,12 @@
 //! Admission of joining nodes to the cluster.
 
+use std::collections::BTreeSet;
+
 use aspen_core::{
     ClusterId, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, Operation, WriteFailure,
 };
+
+use aspen_net::PeerAddress;
 
 use super::replacement::{self, Observed};
 use crate::core::Core;
@@ -32,8 +36,19 @@ pub(crate) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptio
     if let Some(refusal) = refuse_foreign(core.cluster, &request) {
         return JoinReply::Refused(refusal);
     }
+    if !core.meta().hears_majority() && !options.has_empty_log() {
+        core.directory.add_contacts([PeerAddress::from(&request.node)]);
+    }
     if !core.leads_meta() {
         return redirect(core, core.meta_leader());
+    }
+    if core
+        .registry()
+        .removed
+        .get(&request.node.id)
+        .is_some_and(|it| it.endpoint == request.node.endpoint && !options.replaces_lost())
+    {
+        return JoinReply::Refused(refuse_removed(core, request.node.id));
     }
     let observed = match options.replaces_lost() {
         true => Some(Observed::now(core).await),
@@ -50,6 +65,9 @@ pub(crate) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptio
             if let Some(former) = former {
                 tracing::warn!(node = %node.id, %former, "a lost node is removed and replaced");
                 registry.nodes.remove(&former);
+            }
+            if registry.nodes.get(&node.id).is_some_and(|known| *known != node) {
+                core.address_changes.note(node.id);
             }
             tracing::info!(node = %node.id, endpoint = %node.endpoint, "node is registered");
             registry.nodes.insert(node.id, node);
@@ -70,6 +88,32 @@ pub(crate) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptio
     }
 }
 
+const HAS_LEFT: &str = "; it has left all of its groups";
+
+/// Returns whether a refusal tells a removed node that it can stop. Versions before 0.1.5 refuse it
+/// while groups may still need its vote, and never add this.
+pub(crate) fn says_node_has_left(refusal: &str) -> bool {
+    refusal.ends_with(HAS_LEFT)
+}
+
+/// A removed node leaves the meta group last.
+fn refuse_removed(core: &Core, node: NodeId) -> String {
+    let (meta, mut refusal) = (core.meta(), removed(node));
+    let metrics = meta.metrics();
+    let is_member = metrics.voters.contains(&node) || metrics.learners.contains(&node);
+    if !is_member && metrics.committed == metrics.last_log && !meta.is_changing_voters() {
+        refusal += HAS_LEFT;
+    }
+    refusal
+}
+
+fn removed(node: NodeId) -> String {
+    format!(
+        "node {node} was removed from the cluster and its id is never used again; join with an \
+         empty directory and a new id"
+    )
+}
+
 /// Every node that may contact the new one. This one is among them although it may not be
 /// registered itself yet: a new node that does not know its leader refuses it for ever.
 fn contacts(core: &Core, registry: Registry) -> Vec<NodeRecord> {
@@ -79,7 +123,7 @@ fn contacts(core: &Core, registry: Registry) -> Vec<NodeRecord> {
 }
 
 fn redirect(core: &Core, leader: Option<NodeId>) -> JoinReply {
-    let leader = leader.filter(|leader| *leader != core.node);
+    let leader = leader.filter(|it| *it != core.node && !core.directory.is_hidden(*it));
     match leader.and_then(|leader| core.directory.node(leader)) {
         Some(record) => JoinReply::Redirect(record),
         None => JoinReply::Retry("the meta group has no leader".to_owned()),
@@ -124,6 +168,11 @@ pub(crate) fn decide_entry(
     }
     if let Some((former, observed)) = former.zip(observed) {
         operations.extend(observed.replace(registry, former, id).map_err(Denial::NotYet)?);
+    } else if let Some(voters) = &registry.chosen_voters
+        && !registry.nodes.contains_key(&id)
+    {
+        // Only an operator makes a node a learner.
+        operations.extend(registry::set_voters(Some(&(voters | &BTreeSet::from([id])))));
     }
     Ok(Admission { node, former, operations })
 }
@@ -132,10 +181,7 @@ pub(crate) fn decide_entry(
 pub(crate) fn decide(registry: &Registry, node: &NodeRecord) -> Result<Vec<Operation>, String> {
     let id = node.id;
     if registry.removed.contains_key(&id) {
-        return Err(format!(
-            "node {id} was removed from the cluster and its id is never used again; join with an \
-             empty directory and a new id"
-        ));
+        return Err(removed(id));
     }
     if let Some(other) =
         registry.nodes.values().find(|other| other.endpoint == node.endpoint && other.id != id)

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use aspen_core::{GroupId, GroupMetrics, NodeId, NodeRecord, Operation, runtime};
 
-use super::control::require_other_replicas;
 use crate::core::Core;
 use crate::peers::join::successive_ids;
 use crate::placement::leaders;
+use crate::placement::removal::require_other_replicas;
 use crate::registry::{self, Registry};
 
 /// How long a node must be unreachable to count as lost. If two nodes share an id by mistake, this
 /// keeps the second from evicting the first during a quick restart.
-const SILENCE_MIN: Duration = Duration::from_secs(10);
+pub(crate) const SILENCE_MIN: Duration = Duration::from_secs(10);
 
 /// What the meta group's leader knows about the cluster's health.
 pub(crate) struct Observed {

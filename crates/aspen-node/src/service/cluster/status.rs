@@ -116,6 +116,10 @@ fn with_log_conflicts(
 type NodeAnswer = (NodeRecord, Option<ClusterStatus>);
 
 async fn ask(core: &Core, record: NodeRecord) -> NodeAnswer {
+    // Clients would connect to the addresses in a status.
+    if core.directory.is_hidden(record.id) {
+        return (NodeRecord { addresses: Vec::new(), ..record }, None);
+    }
     let request = ClientRequest::Control(ControlRequest::Status);
     let answer = core.links.call(&PeerAddress::from(&record), request, ANSWER_TIMEOUT).await;
     let status = match answer {

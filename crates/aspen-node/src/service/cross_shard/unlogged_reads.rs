@@ -12,7 +12,7 @@ use crate::service::data::checks::BatchChecks;
 /// Returns `None` if the shard cannot check the reads. The prepare that follows reports why.
 pub(crate) async fn validate_now(
     core: &Core,
-    _: Caller,
+    caller: Caller,
     ValidateNow { group, reads }: ValidateNow,
 ) -> Result<Option<Validation>, RequestError> {
     if group.shard_id().is_none() {
@@ -23,7 +23,7 @@ pub(crate) async fn validate_now(
         let detail = format!("`{needed}` is not enabled until the upgrade is finished");
         return Err(RequestError::not_enabled(detail));
     }
-    let mut checks = BatchChecks::new(core);
+    let mut checks = BatchChecks::new(core, caller);
     let checked = checks.check(0, ClientRequest::Validate { group, reads });
     let Ok(ClientRequest::Validate { reads, .. }) = checked else { return Ok(None) };
     let result = data::validate(core, group, |replica| replica.validate_now(reads)).await;

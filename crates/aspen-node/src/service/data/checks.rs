@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::{ClientRequest, ClientResponse, ReadError, ReadRequest};
+use aspen_core::{Caller, ClientRequest, ClientResponse, ReadError, ReadRequest};
 use aspen_raft::Group;
 
 use super::damage::DisputeGuard;
@@ -22,9 +22,9 @@ use crate::registry::Registry;
 use crate::service::access::rights;
 use crate::service::refusal::Refusal;
 
-/// Fails if this node has lost its files, or the cluster has rejected it: its state may be stale.
+/// Fails if this node has stopped, or the cluster has rejected it: its state may be stale.
 pub(crate) fn require_member(core: &Core) -> Result<(), ReadError> {
-    let reason = core.lost_files.get().cloned().or_else(|| core.rejection());
+    let reason = core.stop_reason().cloned().or_else(|| core.rejection());
     reason.map_or(Ok(()), |reason| Err(ReadError::Unavailable(reason)))
 }
 
@@ -33,7 +33,8 @@ pub(crate) fn require_member(core: &Core) -> Result<(), ReadError> {
 /// This must be at least as strict as [`BatchChecks`], to which the read falls back for its error.
 pub(crate) fn allows_read(core: &Core, group: &Group, request: &ReadRequest) -> bool {
     core.is_member()
-        && core.lost_files.get().is_none()
+        && core.stop_reason().is_none()
+        && core.unchecked_incarnation().is_none()
         && owners::owns_keys(&core.registry.known.read(), group.id(), &request.keys)
         && !group.is_disputed()
 }
@@ -60,14 +61,15 @@ pub(crate) fn etcd_replica(core: &Core) -> Result<Arc<Group>, ReadError> {
 pub(crate) struct BatchChecks<'a> {
     core: &'a Core,
     pub(crate) registry: Arc<Registry>,
+    caller: Caller,
     rejection: Option<String>,
     disputes: DisputeGuard,
 }
 
 impl<'a> BatchChecks<'a> {
-    pub(crate) fn new(core: &'a Core) -> Self {
+    pub(crate) fn new(core: &'a Core, caller: Caller) -> Self {
         let (registry, rejection) = (core.registry(), core.rejection());
-        Self { core, registry, rejection, disputes: DisputeGuard::default() }
+        Self { core, registry, caller, rejection, disputes: DisputeGuard::default() }
     }
 
     /// Returns the request if it may run, or else the response of the first check that fails.
@@ -76,12 +78,15 @@ impl<'a> BatchChecks<'a> {
         position: usize,
         request: ClientRequest,
     ) -> Result<ClientRequest, ClientResponse> {
-        if let Some(reason) = self.core.lost_files.get() {
+        if let Some(reason) = self.core.stop_reason() {
             return Err(Refusal::NoMember(reason.clone()).answer(&request));
         }
-        // Writes need no membership check, because only a leader executes them.
+        // Writes need no membership check, because only a leader executes them. Other nodes get
+        // this one's status, since a removed node votes until it has left its groups.
         if let Some(reason) = &self.rejection
             && rights::only_reads(&request)
+            && !(matches!(request, ClientRequest::Control(_))
+                && self.core.is_other_node(self.caller))
         {
             return Err(Refusal::NoMember(reason.clone()).answer(&request));
         }

@@ -60,7 +60,7 @@ targets! {
     access::ListTickets, access::GetCookies, backup::GetRestoringGroups, backup::GetGrantedTtls,
     etcd::HasEtcdKeyspace, etcd::CreateEtcdKeyspace, etcd::ProposeEtcd, etcd::GetEtcdAlarms,
     etcd::SwapEtcdAuth, integrity::VerifyGroup, integrity::GetIntegrity,
-    integrity::GetReplicasWithoutRuns,
+    integrity::GetReplicasWithoutRuns, replication::SetVoting,
     replication::SetReplication, replication::GetReplication, upgrade::GetBuildInfo,
     upgrade::GetUpgradeStatus, upgrade::FinishUpgrade, upgrade::RequireCapabilities,
     health::GetAilments, growth::GetLatencies, growth::GetSpace, growth::SetGrowth,

@@ -53,7 +53,9 @@ pub(super) async fn balance(core: &Core) -> Outcome {
 pub(super) async fn drain(core: &Core, node: NodeId, drain: bool) -> Outcome {
     request(core, |registry| {
         require_registered(registry, node)?;
-        Ok(vec![registry::set_draining(node, drain)])
+        // Draining again must not cancel a removal.
+        let is_new = registry.draining.contains(&node) != drain;
+        Ok(Vec::from_iter(is_new.then(|| registry::set_draining(node, drain))))
     })
     .await?;
     if !drain {

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use aspen_core::{Caller, ControlError, EndpointKey, NodeId, NodeRecord, Rights, runtime};
-use aspen_sharding::{ShardCount, Topology};
 
-use super::{decide_removal, decide_voters, limit_grant, require_other_replicas};
-use crate::registry::{Registry, removal, set_voters};
+use super::{SetVoting, decide_voters, decide_voting, limit_grant};
+use crate::registry::{Registry, set_voters};
 
 fn record(id: u64) -> NodeRecord {
     NodeRecord { id: NodeId::new(id), endpoint: EndpointKey::new([1; 32]), addresses: vec![] }
@@ -38,32 +37,14 @@ fn all_voters_is_no_restriction() {
 }
 
 #[test]
-fn the_last_voter_stays() {
-    let mut two = registry([1, 2]);
-    assert_eq!(decide_removal(&two, NodeId::new(2)).unwrap(), removal(&record(2), None));
-    two.chosen_voters = Some(ids([2]));
-    assert!(decide_removal(&two, NodeId::new(2)).unwrap_err().to_string().contains("last voter"));
-    assert!(decide_removal(&registry([1]), NodeId::new(1)).is_err());
-}
-
-#[test]
-fn replicas_on_removed_nodes_do_not_allow_another_removal() {
-    let topology = Topology::founding(ShardCount::ONE, &ids([1, 2, 3])).unwrap();
-    let mut registry = Registry { topology: Some(topology.into()), ..registry([1, 2, 3, 4]) };
-    for node in ids([2, 3]) {
-        require_other_replicas(&registry, &[].into(), node).unwrap();
-        registry.removed.extend(registry.nodes.remove_entry(&node));
-    }
-    let refusal = require_other_replicas(&registry, &[].into(), NodeId::new(1)).unwrap_err();
-    assert!(refusal.to_string().contains("holds the only replica of shard 0"), "{refusal}");
-}
-
-#[test]
-fn removing_twice_is_removing_once() {
-    let mut registry = registry([1]);
-    assert!(decide_removal(&registry, NodeId::new(2)).is_err());
-    registry.removed.insert(NodeId::new(2), record(2));
-    assert_eq!(decide_removal(&registry, NodeId::new(2)).unwrap(), []);
+fn a_learner_is_chosen_without_affecting_other_nodes() {
+    let mut three = registry([1, 2, 3]);
+    let decide = |registry: &Registry, node, votes| {
+        decide_voting(registry, SetVoting { node: NodeId::new(node), votes }).unwrap()
+    };
+    assert_eq!(decide(&three, 3, false), set_voters(Some(&ids([1, 2]))));
+    three.chosen_voters = Some(ids([1, 2]));
+    assert_eq!(decide(&three, 3, true), set_voters(None));
 }
 
 #[test]
