@@ -104,7 +104,9 @@ impl SimCluster {
     }
 
     fn install(&self, node: NodeId, stage: Stage) -> Arc<Machine> {
-        let papers = Papers { stage, cluster: self.cluster, peers: vec![record_of(node)] };
+        let (cluster, peers, acquaintances) =
+            (self.cluster, vec![record_of(node)], Default::default());
+        let papers = Papers { stage, cluster, peers, lineage: None, acquaintances };
         let machine = Machine::new(node, papers, self.setup.state.clone(), &self.directory);
         self.machines.lock().insert(node, machine.clone());
         machine

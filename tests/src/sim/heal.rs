@@ -92,7 +92,11 @@ impl Revived {
 /// Finishes what operators began: removed nodes go, and all others vote and may hold shards.
 async fn restore_members(world: &World, revived: &mut Revived) -> Result<(), Violation> {
     let _alone = world.membership.lock().await;
-    for node in world.departing() {
+    // A running node cannot be removed while a lost one is needed for a majority.
+    remove_unregistered(world, revived).await?;
+    let mut departing = world.departing();
+    departing.sort_by_key(|node| world.cluster.machine(*node).is_some_and(|it| !it.is_lost()));
+    for node in departing {
         insist(world, ControlRequest::RemoveNode { node }, revived).await?;
         world.retire(node);
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aspen_core::runtime::sim::{self, Skew, set_clock};
 use aspen_core::{ClusterId, GroupRole, NodeId, NodeRecord};
 use aspen_net::Ticket;
-use aspen_node::compose::{ComposedNode, PeerSink};
+use aspen_node::compose::{AcquaintanceSink, Acquaintances, ComposedNode, Lineage, PeerSink};
 use aspen_raft::Group;
 use async_trait::async_trait;
 use madsim::runtime::Handle;
@@ -33,6 +33,8 @@ pub(crate) struct Papers {
     pub(crate) stage: Stage,
     pub(crate) cluster: ClusterId,
     pub(crate) peers: Vec<NodeRecord>,
+    pub(crate) lineage: Option<Lineage>,
+    pub(crate) acquaintances: Acquaintances,
 }
 
 /// What a node's process is doing.
@@ -202,6 +204,14 @@ impl Machine {
     /// Changes how the machine's clocks run.
     pub(crate) fn set_clock(&self, skew: Skew) {
         set_clock(self.cell, skew);
+    }
+}
+
+#[async_trait]
+impl AcquaintanceSink for Machine {
+    async fn save_acquaintances(&self, acquaintances: Acquaintances) -> bool {
+        self.papers.lock().acquaintances = acquaintances;
+        true
     }
 }
 

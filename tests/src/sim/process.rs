@@ -10,7 +10,8 @@ use aspen_etcd::{AutoCompaction, GatewayOptions};
 use aspen_net::PeerAddress;
 use aspen_node::compose::{
     ComposedNode, DiskLimits, DiskProbe, DiskSpace, Entry, Founding, GroupParts, GroupSource,
-    Links, OpenNode, Parts, PlacementSettings, Settings, ask_to_join, rebuild_state,
+    IncarnationGuard, Lineage, Links, OpenNode, Parts, PlacementSettings, Settings, ask_to_join,
+    rebuild_state,
 };
 use aspen_raft::OpenError;
 use aspen_sharding::ShardCount;
@@ -21,7 +22,7 @@ use madsim::runtime::Handle;
 use parking_lot::Mutex;
 
 use super::machine::{Machine, Stage};
-use super::network::{Handlers, PeerTransport, SimLinks, SimNetwork, serve};
+use super::network::{Handlers, PeerTransport, SimLinks, SimNetwork, record_of, serve};
 use super::observed_log::ObservedLog;
 use super::observed_state::{ObservedState, place};
 use super::oracle::{Oracle, Replica};
@@ -66,6 +67,10 @@ async fn run(machine: &Arc<Machine>, around: &Surroundings) -> Result<ComposedNo
     let (peers, requests) = (composed.peers(), composed.requests());
     let handlers = Handlers { peers, requests, oracle: around.oracle.clone() };
     runtime::spawn(serve(network.clone(), node, inbox, handlers));
+    if let Err(refusal) = composed.check_incarnation().await {
+        composed.stop().await;
+        return Err(refusal.to_string());
+    }
     if machine.papers.lock().stage == Stage::Founding {
         composed.found(&founding(&around.setup)).await.map_err(|error| error.to_string())?;
         machine.papers.lock().stage = Stage::Member;
@@ -99,6 +104,8 @@ async fn open(
         damaged: Mutex::default(),
     });
     let transport: Arc<dyn Transport> = Arc::new(PeerTransport { network, node });
+    let guard = begin_incarnation(machine, &transport);
+    let transport = guard.clone().map_or(transport, |guard| guard);
     loop {
         let parts = Parts {
             links: links.clone(),
@@ -108,7 +115,9 @@ async fn open(
             disk: Arc::new(Probe(machine.clone())),
         };
         match OpenNode::open(settings(&around.setup), parts).await {
-            Ok(open) => return Ok(open.verify_every(around.setup.verify_every())),
+            Ok(open) => {
+                return Ok(open.guarded_by(guard).verify_every(around.setup.verify_every()));
+            }
             Err(_) if source.damage(GroupId::META).is_some() => {}
             Err(error) => return Err(error.to_string()),
         }
@@ -121,6 +130,20 @@ async fn open(
             runtime::sleep(Duration::from_millis(500)).await;
         }
     }
+}
+
+fn begin_incarnation(
+    machine: &Arc<Machine>,
+    transport: &Arc<dyn Transport>,
+) -> Option<Arc<IncarnationGuard>> {
+    if runtime::planted("copies-are-not-recognized") {
+        return None;
+    }
+    let (node, mut papers) = (machine.node, machine.papers.lock());
+    let lineage = Lineage::next(papers.lineage.as_ref(), record_of(node).addresses);
+    papers.lineage = Some(lineage.clone());
+    let known = papers.acquaintances.clone();
+    Some(IncarnationGuard::new(node, lineage, known, transport.clone(), machine.clone()))
 }
 
 /// Opens a node's groups while its process runs.

@@ -33,7 +33,7 @@ const ONE_HISTORY: &str = "linearizable reads of different nodes agree";
 const SERVES: &str = "a majority that agrees serves";
 
 /// How long an undisturbed majority may take to come together, or to take a write.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// How long after the last fault reads may still contradict each other: longer than any lease,
 /// election or reconnection takes.
@@ -87,8 +87,8 @@ pub(super) fn setup(seed: u64) -> Setup {
     Setup { nodes: 3, shards: 1, replace_after_ms: 300_000, state, ..drawn }
 }
 
-struct Script<'c> {
-    cluster: &'c SimCluster,
+pub(super) struct Script<'c> {
+    pub(super) cluster: &'c SimCluster,
 }
 
 impl Script<'_> {
@@ -122,11 +122,11 @@ impl Script<'_> {
         self.compare_reads().await
     }
 
-    fn stop(&self, node: NodeId) {
+    pub(super) fn stop(&self, node: NodeId) {
         self.cluster.crash(node, Crash::Killed);
     }
 
-    async fn converge(&self) -> Result<(), Violation> {
+    pub(super) async fn converge(&self) -> Result<(), Violation> {
         match self.cluster.wait_for(PATIENCE, has_converged).await {
             true => Ok(()),
             false => Err(Violation::new(SERVES, self.cluster.describe())),
@@ -134,7 +134,7 @@ impl Script<'_> {
     }
 
     /// Writes until it succeeds, each time by a new client: sessions may be among what is lost.
-    async fn write(&self, value: &str) -> Result<(), Violation> {
+    pub(super) async fn write(&self, value: &str) -> Result<(), Violation> {
         let value = Value::try_from(value).expect("the value is short");
         let command = WriteCommand::Set { key: key(), value };
         let deadline = now() + PATIENCE;
@@ -171,7 +171,7 @@ impl Script<'_> {
     }
 }
 
-fn key() -> Key {
+pub(super) fn key() -> Key {
     Key::try_from("key").expect("the key is short")
 }
 

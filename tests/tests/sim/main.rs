@@ -12,6 +12,7 @@ mod draws;
 mod etcd;
 mod files;
 mod liveness;
+mod mistakes;
 mod oracle;
 mod planted;
 mod scenarios;

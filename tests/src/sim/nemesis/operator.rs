@@ -57,7 +57,7 @@ pub(crate) fn is_only_replica(error: &ControlError) -> bool {
 
 /// Whether a removal was refused because nobody else votes.
 pub(crate) fn is_last_voter(error: &ControlError) -> bool {
-    matches!(error, ControlError::Invalid(detail) if detail.contains("no other voter is online"))
+    matches!(error, ControlError::Invalid(detail) if detail.contains("make another node a voter"))
 }
 
 /// Asks for something; answers whether it was done.

@@ -53,7 +53,7 @@ impl Transport for PeerTransport {
         if !self.network.knows_peer(self.node, target) {
             return Err(unreachable(target, "no member of that id is known"));
         }
-        let kind = Kind::Peer(request.kind);
+        let kind = Kind::Peer(kind_of(&request));
         let bytes = codec::encode(&request).map_err(|error| unreachable(target, &error))?;
         let answer = self.network.send(Party::Node(self.node), target, kind, bytes, progress);
         let late = TransportError::Timeout { node: target, timeout_ms: timeout.as_millis() as u64 };
@@ -67,6 +67,11 @@ impl Transport for PeerTransport {
             },
         }
     }
+}
+
+/// Returns a message's kind, without the bit that says that it names incarnations.
+pub(super) fn kind_of(request: &PeerRequest) -> u8 {
+    request.kind & 0x7f
 }
 
 /// Waits for an answer, for ever when none can come: that shows only in the time that passes.

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
 use super::letter::Delivery;
-use super::peers::PeerAnswer;
+use super::peers::{PeerAnswer, kind_of};
 use super::{Kind, Party, Server, SimNetwork};
 use crate::sim::oracle::{Oracle, Replica};
 use crate::workload::READ_ONLY_CLIENT;
@@ -127,7 +127,8 @@ async fn observed(
 ) -> PeerAnswer {
     let replica = Replica { node, group: request.group };
     let begun = handlers.oracle.appends_begun(replica);
-    let (is_digest, is_survey) = (request.kind == DIGEST_KIND, request.kind == SURVEY_KIND);
+    let (is_digest, is_survey) =
+        (kind_of(&request) == DIGEST_KIND, kind_of(&request) == SURVEY_KIND);
     let answer = handlers.peers.handle(from, request).await?;
     // The node answers this for a quarantined replica, whose last appends may never complete. It
     // only says that the replica is damaged.
