@@ -7,7 +7,7 @@ use aspen_core::{ClusterStatus, ControlError, ControlRequest, GroupId, NodeId, N
 use aspen_node::{JoinFailure, StartError};
 
 use crate::cluster::{
-    Dirs, answer_until, free_address, get, serving, set, status_until, stop, value,
+    Dirs, answer_until, answer_with, free_address, get, serving, set, status_until, stop, value,
     voters_everywhere,
 };
 
@@ -24,8 +24,8 @@ async fn process_a_removed_node_leaves_for_good() {
     let two = status_until(&nodes[1], |status| voters_everywhere(status, &[1, 2])).await;
     assert_eq!(two.groups.iter().map(|group| group.metrics.learners.len()).sum::<usize>(), 0);
     nodes[0].client().control(remove).await.unwrap();
-    let answer = answer_until(ops, "/ready", "503 Service Unavailable").await;
-    assert!(answer.contains("removed"), "{answer}");
+    let answer = answer_with(ops, "/ready", "removed").await;
+    assert!(answer.contains("503 Service Unavailable"), "{answer}");
     for node in &nodes[..2] {
         status_until(node, |status| status.nodes.len() == 2).await;
     }
