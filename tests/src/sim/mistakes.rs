@@ -149,12 +149,18 @@ async fn send_commands(script: &Script<'_>, random: &SeededRandom) -> Result<(),
     };
     let (removed, ()) = tokio::join!(removals, others);
     let removed = removed.into_iter().collect::<Result<Vec<_>, _>>()?;
-    for node in removed.into_iter().flatten() {
+    let with = |wanted| removed.iter().filter(move |it| it.1 == wanted).map(|(node, _)| *node);
+    for node in with(Removal::Done) {
         wait_until_stopped(cluster, node).await?;
         cluster.lose(node);
     }
     script.write("last").await?;
     down.into_iter().for_each(|node| cluster.restart(node));
+    // These must finish without another command.
+    for node in with(Removal::Waiting) {
+        wait_until_stopped(cluster, node).await?;
+        cluster.lose(node);
+    }
     let undo = ControlRequest::DrainNode { node: drained, drain: false };
     while !leaving.contains(&drained) && cluster.admin(2).control(undo.clone()).await.is_err() {
         sleep(Duration::from_millis(500)).await;
@@ -162,19 +168,32 @@ async fn send_commands(script: &Script<'_>, random: &SeededRandom) -> Result<(),
     Ok(())
 }
 
-/// Returns the node if it was removed. Only a node that is down may prevent that.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Removal {
+    Done,
+    Refused,
+    /// It had begun before another command took its last running host away.
+    Waiting,
+}
+
+/// Only a node that is down may prevent a removal, and the error must name it.
 async fn remove(
     cluster: &SimCluster,
     node: NodeId,
     down: Option<NodeId>,
-) -> Result<Option<NodeId>, Violation> {
+) -> Result<(NodeId, Removal), Violation> {
     let names_cause = |text: &str| down.is_some_and(|it| text.contains(&format!("{it} is down")));
     let mut last = None;
     let asking = async {
         loop {
             match cluster.admin(3).control(ControlRequest::RemoveNode { node }).await {
-                Ok(_) => return Some(node),
-                Err(ControlError::Invalid(text)) if names_cause(&text) => return None,
+                Ok(_) => return (node, Removal::Done),
+                Err(ControlError::Invalid(text)) if names_cause(&text) => {
+                    return (node, Removal::Refused);
+                }
+                Err(ControlError::Timeout(text)) if names_cause(&text) => {
+                    return (node, Removal::Waiting);
+                }
                 Err(error) => last = Some(error),
             }
             sleep(Duration::from_millis(500)).await;

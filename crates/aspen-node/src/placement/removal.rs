@@ -58,7 +58,11 @@ fn remove(registry: &Registry, node: NodeId) -> Vec<Operation> {
     registry.nodes.get(&node).map(removal).unwrap_or_default()
 }
 
-fn require_safe(registry: &Registry, survey: &Survey, node: NodeId) -> Result<(), ControlError> {
+pub(crate) fn require_safe(
+    registry: &Registry,
+    survey: &Survey,
+    node: NodeId,
+) -> Result<(), ControlError> {
     require_other_voters(registry, survey, node)?;
     require_other_replicas(registry, &survey.leaders, node)?;
     if let Some(meta) = survey.leaders.get(&GroupId::META) {

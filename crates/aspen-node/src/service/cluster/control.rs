@@ -183,6 +183,9 @@ async fn remove_node(core: &Core, node: NodeId) -> Outcome {
 }
 
 async fn wait_until_removed(core: &Core, node: NodeId) -> Result<(), ControlError> {
+    /// An obstacle is reported if two checks this far apart find it.
+    const OBSTACLE_CHECK_EVERY: Duration = Duration::from_secs(3);
+    let (mut checked, mut was_blocked) = (runtime::now(), false);
     loop {
         match core.latest_registry().await {
             Ok(registry) if registry.removed.contains_key(&node) => return Ok(()),
@@ -190,6 +193,18 @@ async fn wait_until_removed(core: &Core, node: NodeId) -> Result<(), ControlErro
                 return Err(ControlError::Invalid(format!(
                     "the removal of node {node} was cancelled by `drain-node --undo`"
                 )));
+            }
+            // A node may have failed or been drained since the removal began.
+            Ok(registry) if runtime::now() >= checked + OBSTACLE_CHECK_EVERY => {
+                let obstacle = removal::require_safe(&registry, &survey(core).await, node).err();
+                if let Some(ControlError::Invalid(reason)) =
+                    obstacle.as_ref().filter(|_| was_blocked)
+                {
+                    return Err(ControlError::Timeout(format!(
+                        "{reason}; the request stays in force, unless you run `drain-node --undo`"
+                    )));
+                }
+                (checked, was_blocked) = (runtime::now(), obstacle.is_some());
             }
             Ok(_) | Err(_) => runtime::sleep(CHECK_EVERY).await,
         }
