@@ -135,7 +135,7 @@ impl NodeNetOptions {
             advertise: Vec::new(),
             reach: Reach::default(),
             timings: NetTimings::default(),
-            connections_max: crate::CONNECTIONS_MAX,
+            connections_max: crate::CLIENT_CONNECTIONS_MAX,
             inbound_bytes_max: 256 * 1024 * 1024,
         }
     }

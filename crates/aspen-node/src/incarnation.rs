@@ -54,6 +54,10 @@ pub struct Acquaintances {
 }
 
 impl Acquaintances {
+    pub(crate) fn is_refused(&self) -> bool {
+        self.refused_by.is_some()
+    }
+
     /// Returns why the directory must not be used again, if a peer has refused it.
     pub fn refusal(&self, node: NodeId) -> Option<String> {
         self.refused_by.map(|peer| {
@@ -97,6 +101,8 @@ struct GuardState {
     changes: u64,
     /// Peers that do not know greetings: versions before 0.1.5.
     unguarded: BTreeSet<NodeId>,
+    /// Whether no node can go back to such a version any more.
+    is_upgraded: bool,
     greetings: BTreeMap<NodeId, PendingGreeting>,
     refused_at: BTreeMap<NodeId, Instant>,
 }
@@ -174,6 +180,24 @@ impl IncarnationGuard {
 
     fn accepted_number(&self, peer: NodeId) -> u64 {
         self.state.lock().acquaintances.accepted_by.get(&peer).copied().unwrap_or(0)
+    }
+
+    /// Notes that the upgrade is finished. From now on, an older version that stands in for a peer
+    /// that has greeted is an old copy of it, and not a downgrade.
+    pub(crate) fn rule_out_downgrades(&self) {
+        let GuardState { is_upgraded, unguarded, acquaintances, .. } = &mut *self.state.lock();
+        *is_upgraded = true;
+        unguarded.retain(|peer| !acquaintances.seen.contains_key(peer));
+    }
+
+    /// Returns whether a peer may be a version that knows no greetings, and reports it if not.
+    fn admits_unguarded(&self, peer: NodeId) -> bool {
+        let mut state = self.state.lock();
+        let is_copy = state.is_upgraded && state.acquaintances.seen.contains_key(&peer);
+        if is_copy && state.refused_at.insert(peer, runtime::now()).is_none() {
+            tracing::warn!(node = %peer, "refused an older version on a copy of a node's directory");
+        }
+        !is_copy
     }
 
     /// Returns the nodes of which a copy was refused a moment ago.

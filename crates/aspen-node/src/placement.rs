@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use crate::registry::Registry;
 
 pub(crate) use downtime::Downtime;
-pub(crate) use leaders::{Survey, leaders, survey};
+pub(crate) use leaders::{ClusterSurvey, leaders, survey};
 pub(crate) use report::{PlacementResult, add_etcd_status, placement_name, status};
 
 /// How placement is done by this node, when it leads the meta group.

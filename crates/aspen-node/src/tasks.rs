@@ -26,6 +26,7 @@ use crate::{integrity, resize};
 
 #[cfg(not(madsim))]
 pub(crate) use peers::save_ticket;
+pub(crate) use reconcile::removed_elsewhere;
 
 /// Tasks that run until they are stopped.
 #[derive(Default)]

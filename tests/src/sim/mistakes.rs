@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aspen_core::runtime::sim::{plant, sleep};
 use aspen_core::runtime::timeout;
-use aspen_core::{ControlError, ControlRequest, KeyValueStore, NodeId, Value};
+use aspen_core::{ControlError, ControlRequest, GroupId, KeyValueStore, NodeId, ShardId, Value};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use madsim::runtime::Runtime;
@@ -34,6 +34,8 @@ pub enum Mistake {
     ConcurrentCommands,
     /// All other nodes are replaced while one is down.
     AllPeersReplaced,
+    /// All nodes but one are removed at once, including the leader of every group.
+    AllButOneLeave,
 }
 
 /// Plays a mistake, optionally with a planted bug.
@@ -47,6 +49,7 @@ pub fn make_mistake(seed: u64, mistake: Mistake, bug: Option<&str>) -> Result<()
             let random = SeededRandom::new(seed ^ 0x0b5);
             let (nodes, shards) = match mistake {
                 Mistake::ConcurrentCommands => (4 + random.below(3), 1 + random.below(3) as u16),
+                Mistake::AllButOneLeave => (2 + random.below(2), 3),
                 Mistake::OldMachineStarts | Mistake::AllPeersReplaced => (3, 1),
             };
             let setup = Setup { nodes, shards, replication: 3, ..setup(seed) };
@@ -69,6 +72,7 @@ async fn play(
     match mistake {
         Mistake::OldMachineStarts => start_old_machine(script, random).await?,
         Mistake::ConcurrentCommands => send_commands(script, random).await?,
+        Mistake::AllButOneLeave => remove_all_but_one(script, random).await?,
         Mistake::AllPeersReplaced => replace_all_peers(script, random).await?,
     }
     script.converge().await?;
@@ -209,6 +213,24 @@ async fn wait_until_stopped(cluster: &SimCluster, node: NodeId) -> Result<(), Vi
     timeout(PATIENCE, running.removed()).await.map_err(|_| {
         Violation::new(REMOVALS_END, format!("node {node} still runs\n{}", cluster.describe()))
     })
+}
+
+async fn remove_all_but_one(script: &Script<'_>, random: &SeededRandom) -> Result<(), Violation> {
+    let (cluster, to) = (script.cluster, node_id(0));
+    script.write("last").await?;
+    let shards = (0..3).map(|shard| GroupId::shard(ShardId::new(shard)));
+    for group in shards.chain([GroupId::META]) {
+        // The removals must be safe wherever the leaders are.
+        let _ = cluster.admin(2).control(ControlRequest::TransferLeader { group, to }).await;
+    }
+    sleep(Duration::from_millis(random.below(400))).await;
+    let leave = async |node| {
+        let stops =
+            async { wait_until_stopped(cluster, node).await.inspect(|()| cluster.lose(node)) };
+        let (removed, stopped) = tokio::join!(remove(cluster, node, None), stops);
+        removed.and(stopped)
+    };
+    join_all((0..cluster.setup.nodes - 1).map(node_id).map(leave)).await.into_iter().collect()
 }
 
 async fn replace_all_peers(script: &Script<'_>, random: &SeededRandom) -> Result<(), Violation> {

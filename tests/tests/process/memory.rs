@@ -67,13 +67,13 @@ async fn process_a_query_that_needs_too_much_memory_fails_alone() {
     let client = cluster.client().await;
     client.set(key(0), Value::new(vec![b'a'; 1_000_000]).unwrap()).await.unwrap();
     let query = |count: usize| {
-        let maxima: Vec<String> =
-            (0..count).map(|it| format!("length(max(value || {it}))")).collect();
-        client.sql(SqlRequest::new(format!("SELECT {} FROM kv", maxima.join(" + "))))
+        let maxima = Vec::from_iter((0..20).map(|it| format!("length(max(value || {it}))")));
+        let sums = vec![format!("(SELECT {} FROM kv)", maxima.join(" + ")); count];
+        client.sql(SqlRequest::new(format!("SELECT {}", sums.join(", "))))
     };
-    let error = query(600).await.unwrap_err().to_string();
+    let error = query(30).await.unwrap_err().to_string();
     assert!(error.contains("memory_bytes_max"), "{error}");
-    query(20).await.unwrap();
+    query(1).await.unwrap();
     require_within_container(&pid);
     client.close().await;
 }

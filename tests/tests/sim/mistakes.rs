@@ -35,3 +35,9 @@ fn slow_concurrent_membership_commands_finish_or_are_refused() {
 fn slow_a_removal_that_is_not_checked_is_found() {
     is_found(Mistake::ConcurrentCommands, "removal-is-not-checked", "a removal finishes");
 }
+
+#[test]
+fn slow_a_removed_node_runs_until_no_shard_needs_it() {
+    passes(Mistake::AllButOneLeave, 20);
+    is_found(Mistake::AllButOneLeave, "removed-node-stops-early", "a removal finishes");
+}

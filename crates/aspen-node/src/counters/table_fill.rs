@@ -2,7 +2,7 @@
 
 use aspen_core::request::health::Ailment;
 use aspen_core::{GroupId, LEASE_COUNT_MAX, PIN_COUNT_MAX, PREPARED_COUNT_MAX, runtime};
-use aspen_net::CONNECTIONS_MAX;
+use aspen_net::CLIENT_CONNECTIONS_MAX;
 use aspen_raft::Group;
 
 use crate::core::Core;
@@ -52,7 +52,7 @@ fn fills(core: &Core) -> [TableFill; 7] {
             PREPARED_COUNT_MAX,
             Group::prepared_transactions,
         ),
-        of_node("connections", "connections of clients", CONNECTIONS_MAX, connections),
+        of_node("connections", "connections of clients", CLIENT_CONNECTIONS_MAX, connections),
         of_node("watches", "watches", WATCHES_MAX, core.watches.count()),
         of_node(
             "watch_sessions",

@@ -119,6 +119,8 @@ impl PeerHandler for GuardedHandler {
             let header = expected.ok_or_else(|| PeerRejection::Unavailable(NOT_GREETED.into()))?;
             request.payload = request.payload.slice(header.len()..);
             request.kind -= ENVELOPED;
+        } else if !guard.admits_unguarded(from) {
+            return Err(PeerRejection::Unavailable(NOT_GREETED.into()));
         }
         handler.handle(from, request).await
     }

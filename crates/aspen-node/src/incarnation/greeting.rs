@@ -68,7 +68,9 @@ impl IncarnationGuard {
         let payload = self.greeting_for(peer).map_err(|error| unreachable(peer, error))?;
         let request = PeerRequest { group: NO_GROUP, kind: GREETING, payload };
         match self.transport.call(peer, Lane::Consensus, request, GREETING_TIMEOUT).await {
-            Err(TransportError::Rejected { rejection: PeerRejection::NoSuchGroup(_), .. }) => {
+            Err(TransportError::Rejected { rejection: PeerRejection::NoSuchGroup(_), .. })
+                if self.admits_unguarded(peer) =>
+            {
                 self.state.lock().unguarded.insert(peer);
             }
             answer => {

@@ -158,3 +158,21 @@ async fn a_node_can_be_downgraded_and_upgraded_again() {
     assert!(second.reaches(1).await && first.reaches(2).await);
     assert!(first.0.state.lock().unguarded.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_older_version_is_a_copy_once_the_upgrade_is_finished() {
+    let (routes, twin): (Arc<Routes>, _) = (Arc::default(), NodeId::new(2));
+    let (_, [first, _]) = pair(&routes).await;
+    routes.0.lock().insert(twin, Arc::new(Echo));
+    assert!(first.reaches(2).await);
+    first.0.rule_out_downgrades();
+    assert!(!first.reaches(2).await);
+    let handler = GuardedHandler { guard: first.0.clone(), handler: Arc::new(Echo) };
+    let request = PeerRequest { group: GroupId::META, kind: 1, payload: Bytes::new() };
+    assert!(matches!(
+        handler.handle(twin, request.clone()).await,
+        Err(PeerRejection::Unavailable(_))
+    ));
+    assert_eq!(first.0.refused_copies(), [twin]);
+    assert_eq!(handler.handle(NodeId::new(3), request).await, Ok(Bytes::new()), "it never greeted");
+}

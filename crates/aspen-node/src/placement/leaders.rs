@@ -23,12 +23,12 @@ pub(crate) async fn leaders(core: &Core) -> BTreeMap<GroupId, GroupMetrics> {
 
 /// The leaders of all groups, and the nodes that have answered.
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
+pub(crate) struct ClusterSurvey {
     pub(crate) leaders: BTreeMap<GroupId, GroupMetrics>,
     pub(crate) answering: BTreeSet<NodeId>,
 }
 
-pub(crate) async fn survey(core: &Core) -> Survey {
+pub(crate) async fn survey(core: &Core) -> ClusterSurvey {
     let ask = |node| async move { Some((node, ask(core, node).await?)) };
     let told = join_all(core.other_nodes().into_iter().map(ask)).await;
     let told: BTreeMap<NodeId, Vec<GroupMetrics>> = told.into_iter().flatten().collect();
@@ -42,7 +42,7 @@ pub(crate) async fn survey(core: &Core) -> Survey {
             _ => drop(leaders.insert(metrics.group, metrics)),
         }
     }
-    Survey { leaders, answering }
+    ClusterSurvey { leaders, answering }
 }
 
 /// Asks a node for its own groups: a node reports only about itself to another one.

@@ -12,13 +12,13 @@ use aspen_core::{ControlError, GroupId, GroupMetrics, NodeId, Operation, runtime
 use aspen_sharding::ShardPlacement;
 use aspen_sharding::placement::ReplicationFactor;
 
-use super::{Survey, placement_name, replication};
+use super::{ClusterSurvey, placement_name, replication};
 use crate::registry::{self, Registry};
 
 /// Returns the operations that begin the removal of a registered node.
 pub(crate) fn begin(
     registry: &Registry,
-    survey: &Survey,
+    survey: &ClusterSurvey,
     node: NodeId,
 ) -> Result<Vec<Operation>, ControlError> {
     if runtime::planted("removal-is-not-checked") {
@@ -39,7 +39,7 @@ pub(crate) fn begin(
 /// `nothing_moves`, those that it still holds have nowhere to go.
 pub(crate) fn finish(
     registry: &Registry,
-    survey: &Survey,
+    survey: &ClusterSurvey,
     node: NodeId,
     nothing_moves: bool,
 ) -> Result<Option<Vec<Operation>>, ControlError> {
@@ -49,7 +49,12 @@ pub(crate) fn finish(
         return Ok(None);
     }
     require_safe(registry, survey, node)?;
-    let is_demoted = !votes(GroupId::META) || !survey.answering.contains(&node);
+    // A demoted voter is no member until it has been added as a learner, and would miss the news.
+    let is_learner =
+        survey.leaders.get(&GroupId::META).is_some_and(|it| it.learners.contains(&node));
+    let is_demoted = is_learner
+        || !survey.answering.contains(&node)
+        || runtime::planted("removed-node-stops-early") && !votes(GroupId::META);
     Ok(is_demoted.then(|| remove(registry, node)))
 }
 
@@ -60,7 +65,7 @@ fn remove(registry: &Registry, node: NodeId) -> Vec<Operation> {
 
 pub(crate) fn require_safe(
     registry: &Registry,
-    survey: &Survey,
+    survey: &ClusterSurvey,
     node: NodeId,
 ) -> Result<(), ControlError> {
     require_other_voters(registry, survey, node)?;
@@ -79,7 +84,7 @@ pub(crate) fn require_safe(
 
 fn require_other_voters(
     registry: &Registry,
-    survey: &Survey,
+    survey: &ClusterSurvey,
     node: NodeId,
 ) -> Result<(), ControlError> {
     let mut others = registry.staying_voters();
@@ -95,7 +100,7 @@ fn require_other_voters(
 /// Nodes that were removed a moment ago may still be among the `voters`.
 fn require_majority(
     registry: &Registry,
-    survey: &Survey,
+    survey: &ClusterSurvey,
     node: NodeId,
     voters: &[NodeId],
     group: &str,
@@ -114,7 +119,7 @@ fn require_majority(
 /// A running node keeps its replica while the only nodes that could take it are down.
 fn require_no_absent_host(
     registry: &Registry,
-    survey: &Survey,
+    survey: &ClusterSurvey,
     node: NodeId,
     placement: &ShardPlacement,
 ) -> Result<(), ControlError> {

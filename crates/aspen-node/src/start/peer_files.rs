@@ -63,8 +63,15 @@ impl PeerSink for PeerFiles {
 #[async_trait]
 impl AcquaintanceSink for PeerFiles {
     async fn save_acquaintances(&self, acquaintances: Acquaintances) -> bool {
-        let path = self.acquaintances.clone();
-        save(self.opened.clone(), "peers' starts", move || write_json(&path, &acquaintances)).await
+        let (path, ticket) = (self.acquaintances.clone(), self.ticket.clone());
+        let write = move || {
+            if acquaintances.is_refused() {
+                // It leads to the original. The directory may have none.
+                let _ = std::fs::remove_file(ticket);
+            }
+            write_json(&path, &acquaintances)
+        };
+        save(self.opened.clone(), "peers' starts", write).await
     }
 }
 

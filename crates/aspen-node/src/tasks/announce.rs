@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::capability::Capabilities;
-use aspen_core::{JoinOptions, JoinRequest, NodeRecord, PeerRejection, TransportError, runtime};
+use aspen_core::{
+    ClusterController, JoinOptions, JoinRequest, NodeRecord, PeerRejection, TransportError, runtime,
+};
 use aspen_net::PeerAddress;
 use futures_util::future::join_all;
 
@@ -12,7 +14,7 @@ use super::zone::register_zone;
 use crate::core::Core;
 use crate::peers::join::{JoinAnswer, ask_any};
 use crate::registry::{self, ChangeError, Registry};
-use crate::service::cluster::join::says_node_has_left;
+use crate::service::cluster::join::{says_node_has_left, says_node_was_removed};
 use crate::upgrade;
 
 /// How often to compare while the registry is up to date.
@@ -135,9 +137,27 @@ async fn register(core: &Core) -> Result<(), String> {
         JoinAnswer::Refused(refusal) => {
             core.has_left.send_replace(says_node_has_left(&refusal));
             *core.refusal.lock() = Some(refusal.clone());
+            if says_node_was_removed(&refusal, core.node) {
+                hand_over_groups(core).await;
+            }
             Err(refusal)
         }
         JoinAnswer::NotNow(cause) => Err(cause),
+    }
+}
+
+/// A node that was removed while it was out of the meta group cannot read that in the registry. Its
+/// successors can, and take it out.
+async fn hand_over_groups(core: &Core) {
+    for group in core.host.groups().into_iter().filter(|it| it.leader() == Some(core.node)) {
+        let (voters, heard) = (group.metrics().voters, group.heard());
+        let others =
+            Vec::from_iter(voters.iter().filter(|it| **it != core.node && heard.contains(it)));
+        // One of them may have been removed too.
+        let turn = runtime::random_u64() as usize % others.len().max(1);
+        if let Some(to) = others.get(turn) {
+            let _ = core.host.transfer_leader(group.id(), **to).await;
+        }
     }
 }
 

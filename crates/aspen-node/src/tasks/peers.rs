@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::capability::Capability;
 use aspen_core::{NodeId, NodeRecord, Rights, runtime};
 
 use super::idle_period::IdlePeriod;
@@ -42,7 +43,9 @@ pub(super) async fn keep_current(core: Arc<Core>, sink: Option<Arc<dyn PeerSink>
             }
             ticket_is_current = false;
         }
-        if let Some(sink) = sink.as_ref().filter(|_| !ticket_is_current && core.serves()) {
+        // After a move, the stored ticket may be a copy that leads to the original cluster.
+        let is_due = !ticket_is_current && (hidden > 0 || core.serves());
+        if let Some(sink) = sink.as_ref().filter(|_| is_due) {
             ticket_is_current = save_ticket(&core, &**sink).await;
         }
         wait_for_change(&core).await;
@@ -53,6 +56,10 @@ pub(super) async fn keep_current(core: Arc<Core>, sink: Option<Arc<dyn PeerSink>
 pub(super) async fn greet_all(core: Arc<Core>) {
     let Some(guard) = &core.incarnation else { return };
     loop {
+        // This capability came with greetings.
+        if core.registry().enabled.contains(Capability::SORTED_RUNS) {
+            guard.rule_out_downgrades();
+        }
         for peer in core.other_nodes() {
             if !guard.is_accepted_by(peer) && core.links.peer_online(peer) {
                 drop(guard.greet(peer));

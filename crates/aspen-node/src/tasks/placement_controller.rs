@@ -15,7 +15,7 @@ use aspen_sharding::placement::{Blocked, PlacementJournal, PlacementReport, Plan
 
 use crate::core::Core;
 use crate::placement::{
-    Downtime, NodeHealth, PlacementInput, PlacementResult, Survey, add_etcd_status, removal,
+    ClusterSurvey, Downtime, NodeHealth, PlacementInput, PlacementResult, add_etcd_status, removal,
     replication, single_shard, status, survey,
 };
 use crate::registry::{self, ChangeError, Registry};
@@ -159,7 +159,7 @@ impl PlacementController {
 fn finish_removal(
     core: &Core,
     registry: &Registry,
-    survey: &Survey,
+    survey: &ClusterSurvey,
     is_at_rest: bool,
 ) -> Vec<Operation> {
     let stopped = core.placement.downtime.lock().down_for(SILENCE_MIN, runtime::now());

@@ -179,7 +179,11 @@ async fn decide(
 /// This node itself is not among them. When it leads the meta group and was removed, it hands over
 /// at once: its replica of a group that it has left stays as it was for ever, and would name
 /// members that are gone.
-async fn removed_elsewhere(core: &Core, registry: &Registry, members: &[NodeId]) -> Vec<NodeId> {
+pub(crate) async fn removed_elsewhere(
+    core: &Core,
+    registry: &Registry,
+    members: &[NodeId],
+) -> Vec<NodeId> {
     let gone: Vec<NodeId> = removed_of(members.iter().copied(), core.node, registry);
     if gone.is_empty() {
         return gone;

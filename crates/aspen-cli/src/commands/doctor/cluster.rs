@@ -159,7 +159,7 @@ fn groups_where(
 
 fn majorities(sample: &ClusterSample) -> Option<Finding> {
     let answers = |group: &GroupMetrics| {
-        // The node that gave the status may be cut off from voters that the group's own node reaches.
+        // The node that gave the status may be cut off from voters that the group's node reaches.
         let report = sample.report(group.node);
         let is_connected = |id| report.is_some_and(|it| !it.disconnected_peers.contains(&id));
         has_majority(group, |id| is_online(&sample.status, id) || is_connected(id))
@@ -192,7 +192,8 @@ fn offline(sample: &ClusterSample, node: &NodeStatus) -> Finding {
     if sample.group(GroupId::META).is_some_and(|meta| meta.leader.is_some()) {
         action += &format!("; if it is lost, `aspen cluster remove-node {id}`");
     }
-    Warning.of("offline", format!("node {id} does not answer at {addresses}"), action)
+    let place = if addresses.is_empty() { String::new() } else { format!(" at {addresses}") };
+    Warning.of("offline", format!("node {id} does not answer{place}"), action)
 }
 
 fn versions(sample: &ClusterSample) -> Option<Finding> {

@@ -19,9 +19,10 @@ fn registry(nodes: u64) -> Registry {
     Registry { topology: Some(topology.into()), ..registry }
 }
 
-fn survey(meta: &[u64], down: &[u64]) -> Survey {
-    let leaders = [leader(GroupId::META, meta, &[]), leader(SHARD, &[1, 2, 3], &[])].into();
-    Survey { leaders, answering: ids((1..=5).filter(|id| !down.contains(id))) }
+fn survey(meta: &[u64], down: &[u64]) -> ClusterSurvey {
+    let learners = Vec::from_iter((1..=3).filter(|id| !meta.contains(id)));
+    let leaders = [leader(GroupId::META, meta, &learners), leader(SHARD, &[1, 2, 3], &[])].into();
+    ClusterSurvey { leaders, answering: ids((1..=5).filter(|id| !down.contains(id))) }
 }
 
 fn ask(nodes: u64, down: &[u64], node: u64) -> Result<Vec<Operation>, String> {

@@ -286,6 +286,10 @@ fn require_registered(registry: &Registry, node: NodeId) -> Result<(), ControlEr
     if registry.nodes.contains_key(&node) {
         return Ok(());
     }
+    if registry.removed.contains_key(&node) {
+        let detail = format!("node {node} was removed, and its id is never used again");
+        return Err(ControlError::Invalid(detail));
+    }
     let detail = format!(
         "node {node} is not registered; start it with a ticket of this cluster and the cookie, and \
          it registers itself"

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use aspen_core::{
     ClusterId, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, Operation, WriteFailure,
+    runtime,
 };
 
 use aspen_net::PeerAddress;
@@ -11,6 +12,7 @@ use aspen_net::PeerAddress;
 use super::replacement::{self, Observed};
 use crate::core::Core;
 use crate::registry::{self, ChangeError, Registry};
+use crate::tasks::removed_elsewhere;
 use crate::upgrade;
 
 /// A decision to admit a node.
@@ -48,7 +50,7 @@ pub(crate) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptio
         .get(&request.node.id)
         .is_some_and(|it| it.endpoint == request.node.endpoint && !options.replaces_lost())
     {
-        return JoinReply::Refused(refuse_removed(core, request.node.id));
+        return JoinReply::Refused(refuse_removed(core, request.node.id).await);
     }
     let observed = match options.replaces_lost() {
         true => Some(Observed::now(core).await),
@@ -96,12 +98,21 @@ pub(crate) fn says_node_has_left(refusal: &str) -> bool {
     refusal.ends_with(HAS_LEFT)
 }
 
-/// A removed node leaves the meta group last.
-fn refuse_removed(core: &Core, node: NodeId) -> String {
+/// Returns whether a refusal tells a node that it was removed.
+pub(crate) fn says_node_was_removed(refusal: &str, node: NodeId) -> bool {
+    refusal.starts_with(&removed(node))
+}
+
+async fn refuse_removed(core: &Core, node: NodeId) -> String {
     let (meta, mut refusal) = (core.meta(), removed(node));
     let metrics = meta.metrics();
     let is_member = metrics.voters.contains(&node) || metrics.learners.contains(&node);
-    if !is_member && metrics.committed == metrics.last_log && !meta.is_changing_voters() {
+    if !is_member
+        && metrics.committed == metrics.last_log
+        && !meta.is_changing_voters()
+        && (runtime::planted("removed-node-stops-early")
+            || removed_elsewhere(core, &core.registry(), &[node]).await.is_empty())
+    {
         refusal += HAS_LEFT;
     }
     refusal
