@@ -969,6 +969,9 @@ paths:
                   description: Fields. Both `total:desc` and `-total` sort in descending order.
                 limit: {type: integer, minimum: 1, maximum: 100, default: 100}
                 cursor: {$ref: '#/components/schemas/Cursor'}
+                live:
+                  type: boolean
+                  description: Return a cursor that does not expire. Its pages show the current state.
               additionalProperties: false
             example: {filter: total > 10}
       responses:

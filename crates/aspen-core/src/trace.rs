@@ -2,8 +2,11 @@
 
 mod context;
 mod log_limit;
+mod slow_query;
 mod timeline;
 
 pub use context::{InvalidTraceContext, TraceContext};
 pub use log_limit::LogLimit;
+#[doc(hidden)]
+pub use slow_query::SlowQuery;
 pub use timeline::{Stage, StageTimes, Timeline};

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use crate::idempotency::Records;
 use crate::limits::{Limit, Limits};
 use crate::problem::{Code, Problem, Result};
+use crate::queried::QueriedCollections;
 
 const HTTP_TICKETS_MAX: usize = 256;
 const HTTP_HANDSHAKES_MAX: u32 = 32;
@@ -42,6 +43,7 @@ pub(crate) struct Caller {
     pub(crate) ticket: Ticket,
     pub(crate) limits: Limits,
     pub(crate) records: Records,
+    pub(crate) queried: QueriedCollections,
 }
 
 pub(crate) struct Clients {
@@ -173,8 +175,9 @@ impl Caller {
         let store = Arc::new(client.clone());
         let (database, coordinator) = (Database::new(store.clone()), Coordinator::new(store));
         let (limits, records) = (clients.limits.for_ticket(), Records::new(secret));
-        let time_series = TimeSeriesLayer::new(&database);
-        let caller = Self { time_series, limits, records, client, database, coordinator, ticket };
+        let (time_series, queried) = (TimeSeriesLayer::new(&database), Default::default());
+        let caller =
+            Self { time_series, queried, limits, records, client, database, coordinator, ticket };
         match caller.client.learn_shards().await {
             Ok(()) => Ok(caller),
             Err(ReadError::Denied(detail)) => Err(Code::Unauthorized.because(detail)),

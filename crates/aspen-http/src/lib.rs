@@ -23,6 +23,7 @@ mod opaque;
 mod paging;
 mod params;
 mod problem;
+mod queried;
 mod reply;
 mod routes;
 mod server;

@@ -237,8 +237,11 @@ test("documents obey their schema and indexes, and are paged at one state", asyn
   ]);
   const query = { order_by: ["n:desc"], limit: 2 };
   const { cursor } = await api.ok(`POST ${path}/find`, query);
+  const live = await api.ok(`POST ${path}/find`, { ...query, live: true });
   await api.ok(`DELETE ${path}/documents/d1`);
   await api.fails("404 not_found", `GET ${path}/documents/d1`);
+  const current = await other.ok(`POST ${path}/find`, { ...query, cursor: live.cursor });
+  assert.deepEqual(current, { cursor: null, documents: [] });
   const last = await other.ok(`POST ${path}/find`, { ...query, cursor });
   assert.deepEqual(last, { cursor: null, documents: [{ id: "d1", document: { n: 1 } }] });
   await api.fails("400 invalid", `DELETE ${path}%2F`);

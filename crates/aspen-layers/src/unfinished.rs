@@ -1,10 +1,14 @@
 //! Long operations on documents and time series that are running or were interrupted.
 
 use aspen_txn::Database;
+use futures_util::future::try_join_all;
 
 use crate::document::{Collections, DocumentError};
 use crate::index::{IndexError, IndexState};
 use crate::time_series::{TimeSeriesError, TimeSeriesLayer};
+
+/// The time series that are inspected at once, so that their requests share round trips.
+const INSPECTED_AT_ONCE: usize = 128;
 
 /// An operation that has started and not finished. Running it again finishes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +55,8 @@ impl Collections {
     /// If a read fails.
     pub async fn unfinished(&self, database: &Database) -> Result<Vec<Unfinished>, DocumentError> {
         let mut found = Vec::new();
-        for path in database.run(async |tx| self.list(&tx, Vec::<String>::new()).await).await? {
+        let listed = self.describe_all(database, Vec::new()).await?.into_iter();
+        for path in listed.filter(|listed| !listed.is_settled).map(|listed| listed.path) {
             let collection = match self.inspect(database, &path).await {
                 Err(DocumentError::NoCollection { .. }) => {
                     found.push(UnfinishedKind::DropCollection.of(path.join("/")));
@@ -96,17 +101,24 @@ impl TimeSeriesLayer {
                 UnfinishedKind::RemoveTimeSeries.of(String::from_utf8_lossy(name.as_bytes())),
             );
         }
-        for name in self.list().await? {
-            let registry = match self.open(&name).await {
-                Err(TimeSeriesError::Missing { .. }) => continue,
-                opened => opened?.registry,
-            };
-            if !registry.dropped(None).await?.is_empty() {
-                found.push(UnfinishedKind::DropSeries.of(&name));
-            }
-            if registry.is_expiring().await? {
-                found.push(UnfinishedKind::Expire.of(&name));
-            }
+        for names in self.list().await?.chunks(INSPECTED_AT_ONCE) {
+            let inspected = names.iter().map(|name| self.unfinished_of(name));
+            found.extend(try_join_all(inspected).await?.concat());
+        }
+        Ok(found)
+    }
+
+    async fn unfinished_of(&self, name: &str) -> Result<Vec<Unfinished>, TimeSeriesError> {
+        let mut found = Vec::new();
+        let registry = match self.open(name).await {
+            Err(TimeSeriesError::Missing { .. }) => return Ok(found),
+            opened => opened?.registry,
+        };
+        if !registry.dropped(None).await?.is_empty() {
+            found.push(UnfinishedKind::DropSeries.of(name));
+        }
+        if registry.is_expiring().await? {
+            found.push(UnfinishedKind::Expire.of(name));
         }
         Ok(found)
     }

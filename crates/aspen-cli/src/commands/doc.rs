@@ -213,16 +213,13 @@ async fn list(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let collections = Collections::in_namespace(namespace);
-    let paths = database.run(async |tx| collections.list(&tx, path_segments(below)).await).await?;
+    let below = path_segments(below).into_iter().map(|name| name.to_string()).collect();
     let mut rows = Vec::new();
-    for path in paths {
-        match collections.open(database, &path).await {
-            Ok(documents) => rows.push((path.join("/"), documents.options())),
-            Err(DocumentError::NoCollection { .. }) => {
-                output
-                    .remark(format!("{} is being dropped; see `aspen operations`", path.join("/")));
-            }
-            Err(error) => return Err(error.into()),
+    for listed in collections.describe_all(database, below).await? {
+        let name = listed.path.join("/");
+        match listed.options {
+            Some(options) => rows.push((name, options)),
+            None => output.remark(format!("{name} is being dropped; see `aspen operations`")),
         }
     }
     if output.is_json() {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use aspen_core::{KeyValueStore, Leases, Revision, Value, Watch};
 use aspen_layers::Namespace;
 use aspen_layers::coordination::{Coordinator, MessageId, Queue, QueueOptions, WaitingMessage};
+use futures_util::future::try_join_all;
 use serde_json::json;
 
 use super::input;
@@ -61,19 +62,25 @@ async fn send(
 }
 
 async fn list(coordinator: &Coordinator, output: &mut Output) -> Result<(), CliError> {
+    /// The requests of this many queues share their round trips.
+    const LISTED_AT_ONCE: usize = 128;
     let mut rows = Vec::new();
-    for name in coordinator.queue_names().await? {
-        let queue = coordinator.queue(&name, QueueOptions::default())?;
-        let (counts, next) = (queue.counts().await?, queue.peek_ready(1).await?);
-        // A message that has timed out has no age.
-        let oldest = queue.peek(1).await?.first().and_then(|message| message.age);
-        let age_s = next.first().and_then(age_s).max(oldest.map(|age| age.as_secs()));
-        let mut row = vec![Cell::Name(name.into())];
-        row.extend([counts.ready, counts.in_flight, counts.dead].map(Cell::json));
-        row.extend([Cell::json(age_s), Cell::json(counts.delayed)]);
-        rows.push(row);
+    for names in coordinator.queue_names().await?.chunks(LISTED_AT_ONCE) {
+        rows.extend(try_join_all(names.iter().map(|name| list_row(coordinator, name))).await?);
     }
     output.rows(&["queue", "ready", "in_flight", "dead", "age_s", "delayed"], rows)
+}
+
+async fn list_row(coordinator: &Coordinator, name: &[u8]) -> Result<Vec<Cell>, CliError> {
+    let queue = coordinator.queue(name, QueueOptions::default())?;
+    let (counts, next) = (queue.counts().await?, queue.peek_ready(1).await?);
+    // A message that has timed out has no age.
+    let oldest = queue.peek(1).await?.first().and_then(|message| message.age);
+    let age_s = next.first().and_then(age_s).max(oldest.map(|age| age.as_secs()));
+    let mut row = vec![Cell::Name(name.to_vec())];
+    row.extend([counts.ready, counts.in_flight, counts.dead].map(Cell::json));
+    row.extend([Cell::json(age_s), Cell::json(counts.delayed)]);
+    Ok(row)
 }
 
 fn age_s(message: &WaitingMessage) -> Option<u64> {

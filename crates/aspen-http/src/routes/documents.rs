@@ -109,16 +109,26 @@ pub(super) async fn delete(call: &Call) -> Result<Reply> {
 
 pub(super) async fn find(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
-    let body =
-        Object::new("", &body, &["filter", "params", "index", "order_by", "limit", "cursor"])?;
+    let body = Object::new(
+        "",
+        &body,
+        &["filter", "params", "index", "order_by", "limit", "cursor", "live"],
+    )?;
     let ((query, limit), documents) = (query(&body)?, open_with_index(call, &body).await?);
     let paging = Paging::of(call, "find", documents.subspace().prefix())?;
     let cursor =
         paging.decode(body.text("cursor")?)?.map(|bytes: Bytes| Cursor::from_bytes(&bytes));
     let cursor = cursor.transpose().map_err(|error| invalid("cursor", error))?;
-    let page = documents.find_page(query, limit as usize, cursor.as_ref()).await?;
-    let cursor =
-        page.cursor.as_ref().map(Cursor::to_bytes).transpose().map_err(DocumentError::from)?;
+    let is_live = body.flag("live")?;
+    let as_asked = |cursor: Cursor| if is_live { cursor.live() } else { cursor };
+    let page = documents.find_page(query, limit as usize, cursor.map(as_asked).as_ref()).await?;
+    let cursor = page
+        .cursor
+        .map(as_asked)
+        .as_ref()
+        .map(Cursor::to_bytes)
+        .transpose()
+        .map_err(DocumentError::from)?;
     let cursor = paging.encode(cursor)?;
     let found: Vec<_> =
         page.documents.into_iter().map(|document| document_text(&document)).collect();
@@ -139,7 +149,7 @@ pub(super) async fn explain(call: &mut Call) -> Result<Reply> {
 }
 
 async fn open_with_index(call: &Call, body: &Object<'_>) -> Result<Collection> {
-    let documents = open(call).await?;
+    let documents = call.caller.queried.reuse(open(call).await?);
     Ok(body.text("index")?.map(|name| documents.using_index(name)).unwrap_or(documents))
 }
 

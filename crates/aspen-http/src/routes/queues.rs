@@ -5,6 +5,7 @@ use std::time::Duration;
 use aspen_core::{KeyRange, Revision, Value};
 use aspen_layers::coordination::{CoordinationError, Message, MessageId, Queue, QueueOptions};
 use aspen_text::fields::Object;
+use futures_util::future::try_join_all;
 use serde_json::{Value as Json, json};
 
 use super::locks::wait_time;
@@ -22,17 +23,23 @@ fn open(call: &Call, options: QueueOptions) -> Result<Queue> {
 }
 
 pub(super) async fn list(call: &Call) -> Result<Reply> {
-    let (coordinator, mut queues) = (call.coordinator(), Vec::new());
-    for name in coordinator.queue_names().await? {
-        let counts = coordinator.queue(&name, QueueOptions::default())?.counts().await?;
-        let mut json = object_with("name", &name);
-        json["ready"] = counts.ready.into();
-        json["delayed"] = counts.delayed.into();
-        json["in_flight"] = counts.in_flight.into();
-        json["dead"] = counts.dead.into();
-        queues.push(json);
+    /// The requests of this many queues share their round trips.
+    const LISTED_AT_ONCE: usize = 128;
+    let mut queues = Vec::new();
+    for names in call.coordinator().queue_names().await?.chunks(LISTED_AT_ONCE) {
+        queues.extend(try_join_all(names.iter().map(|name| listed(call, name))).await?);
     }
     Ok(json!({"queues": queues}).into())
+}
+
+async fn listed(call: &Call, name: &[u8]) -> Result<Json> {
+    let counts = call.coordinator().queue(name, QueueOptions::default())?.counts().await?;
+    let mut json = object_with("name", name);
+    json["ready"] = counts.ready.into();
+    json["delayed"] = counts.delayed.into();
+    json["in_flight"] = counts.in_flight.into();
+    json["dead"] = counts.dead.into();
+    Ok(json)
 }
 
 pub(super) async fn peek(call: &Call) -> Result<Reply> {

@@ -4,7 +4,7 @@
 //! that of the node subspace's own prefix.
 
 use aspen_core::{Key, KeyRange, Value};
-use aspen_txn::Transaction;
+use aspen_txn::{RangeQuery, Transaction};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 
@@ -14,6 +14,9 @@ use crate::tuple::{Element, PackError, Tuple};
 
 /// The first element of the keys that name a node's subdirectories.
 const CHILDREN: u8 = 0;
+
+/// The keys that one request reads when it lists many nodes.
+const NODE_PAGE_KEYS: u32 = 2_000;
 
 /// The nodes of all directories.
 #[derive(Clone, Debug)]
@@ -68,7 +71,48 @@ impl Nodes {
     }
 }
 
+/// The contents of a node.
+#[derive(Default)]
+pub(super) struct StoredNode {
+    pub(super) layer: Option<Bytes>,
+    /// The name and the prefix of each subdirectory.
+    pub(super) children: Vec<(String, Bytes)>,
+}
+
+/// Reads nodes that are in the order of their keys. One request covers neighbours, and the next
+/// starts at the first node that it did not finish.
+pub(super) async fn read_nodes(
+    tx: &Transaction,
+    nodes: &[&Node],
+) -> Result<Vec<StoredNode>, DirectoryError> {
+    let mut stored: Vec<_> = nodes.iter().map(|_| StoredNode::default()).collect();
+    let Some(mut range) = nodes.last().map(|last| last.range()) else { return Ok(stored) };
+    let (mut at, mut rest) = (0, None);
+    while let Some(first) = nodes.get(at) {
+        range.start = first.range().start;
+        let query = rest.unwrap_or_else(|| RangeQuery::new(range.clone()).page(NODE_PAGE_KEYS));
+        let page = tx.get_range(query).await?;
+        for (key, value) in &page.entries {
+            at += nodes[at..].partition_point(|node| node.is_before(key));
+            let Some(node) = nodes.get(at).filter(|node| node.keys.contains(key)) else { continue };
+            if let Ok((CHILDREN, name)) = node.keys.unpack::<(u8, String)>(key) {
+                stored[at].children.push((name, value.clone().into_bytes()));
+            } else if *key == node.layer_key()? {
+                stored[at].layer = Some(value.clone().into_bytes());
+            }
+        }
+        let Some(next) = page.next else { break };
+        let is_in_node = |key| nodes.get(at).is_some_and(|node| node.keys.contains(key));
+        rest = page.entries.last().is_none_or(|(key, _)| is_in_node(key)).then_some(next);
+    }
+    Ok(stored)
+}
+
 impl Node {
+    fn is_before(&self, key: &Key) -> bool {
+        self.range().end.is_some_and(|end| end[..] <= *key.as_bytes())
+    }
+
     /// The part of the root's node in which the allocator keeps its counts.
     pub(super) fn allocator(&self) -> Result<Subspace, PackError> {
         self.keys.nested(&(b"hca",))

@@ -4,7 +4,7 @@ use aspen_core::Key;
 
 use crate::index::Placement;
 use crate::subspace::Subspace;
-use crate::tuple::{PackError, Tuple};
+use crate::tuple::{Element, PackError, Tuple};
 
 /// The layer id of a directory that holds a collection.
 pub(crate) const LAYER: &[u8] = b"aspen-documents";
@@ -14,6 +14,12 @@ pub(crate) const FORMAT: u32 = 1;
 
 pub(crate) fn metadata_key(subspace: &Subspace) -> Result<Key, PackError> {
     header_key(subspace, "documents")
+}
+
+/// Returns the key that exists while the field list is being rebuilt.
+#[cfg(feature = "documents")]
+pub(crate) fn rebuild_key(subspace: &Subspace) -> Result<Key, PackError> {
+    header_key(subspace, "rebuilding")
 }
 
 /// Returns a key that describes the whole collection. All such keys are in one partition.
@@ -34,6 +40,17 @@ pub(crate) fn integer_tuple(integer: i128) -> Tuple {
         0 => Tuple::new().with(floor),
         above => Tuple::new().with(floor).with(above),
     }
+}
+
+/// Returns the integer that the index form of a number stands for, if it is one.
+pub(crate) fn integer_of(number: &Tuple) -> Option<i128> {
+    let (floor, above) = match number.elements() {
+        [Element::Double(floor)] => (*floor, 0),
+        [Element::Double(floor), Element::Integer(above)] => (*floor, i64::try_from(above).ok()?),
+        _ => return None,
+    };
+    let is_integer = floor.fract() == 0.0 && floor.abs() <= u64::MAX as f64;
+    is_integer.then(|| floor as i128 + i128::from(above))
 }
 
 pub(crate) fn float_tuple(float: f64) -> Tuple {

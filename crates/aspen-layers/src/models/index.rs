@@ -111,5 +111,6 @@ pub(crate) use entry::{IndexEntry, display_key, field_values};
 pub(crate) use keys::{Keys, packed, partition_of, unpacked};
 #[cfg(feature = "documents")]
 pub(crate) use opening::{Intent, Opening};
+pub(crate) use statistics::decode_count;
 pub(crate) use statistics_cache::PlannerStatistics;
 pub(crate) use stored_record::FirstPart;

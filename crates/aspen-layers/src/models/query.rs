@@ -21,14 +21,17 @@ mod execution;
 mod explanation;
 mod field;
 mod find;
+mod hints;
 mod interval;
 mod matching;
+mod ordering;
 mod plan;
 mod planner;
 mod predicate;
 mod ranges;
 mod request;
 mod route;
+mod slow_log;
 
 pub use cursor::Cursor;
 pub use error::QueryError;
@@ -40,3 +43,5 @@ pub use interval::Interval;
 pub use matching::QUERY_RANGES_MAX;
 pub use predicate::{Predicate, Test};
 pub use request::{ORDER_FIELDS_MAX, Order, Query};
+
+pub(crate) use hints::QueryHints;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{
-    Key, KeyRange, KeyValueStore, MemoryStore, ReadError, ReadReply, ReadRequest, ScanPage,
-    ScanRequest, ShardId, TransactionOutcome, Value, Versionstamp, WriteCommand, WriteError,
-    WriteFailure,
+    Key, KeyRange, KeyValueStore, MemoryStore, ReadError, ReadReply, ReadRequest, ScanOrder,
+    ScanPage, ScanRequest, ShardId, TransactionOutcome, Value, Versionstamp, WriteCommand,
+    WriteError, WriteFailure,
 };
 use aspen_layers::RemovalProgress;
 use aspen_layers::coordination::{Coordinator, QueueOptions};
@@ -53,9 +53,14 @@ impl KeyValueStore for CountingStore {
         let page = self.store.scan(request.clone()).await?;
         let mut seen = self.seen.lock();
         if request.cursor.is_none() {
-            let is_before = |key: &&Key| page.entries.first().is_none_or(|first| **key < first.key);
+            let is_before = |key: &&Key| {
+                page.entries.first().is_none_or(|first| match request.order {
+                    ScanOrder::Forward => **key < first.key,
+                    ScanOrder::Reverse => **key > first.key,
+                })
+            };
             *self.skipped.lock() +=
-                seen.range::<[u8], _>(request.range.bounds()).take_while(is_before).count();
+                seen.range::<[u8], _>(request.range.bounds()).filter(is_before).count();
         }
         seen.extend(page.entries.iter().map(|entry| entry.key.clone()));
         Ok(page)

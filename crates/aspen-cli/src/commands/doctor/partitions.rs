@@ -73,18 +73,9 @@ async fn directory_of(database: &Database, key: &Key) -> Option<String> {
 
 async fn directory_in(database: &Database, namespace: &Namespace, key: &Key) -> Option<String> {
     let (directories, tx) = (DirectoryLayer::in_namespace(namespace), database.begin());
-    let mut parents = VecDeque::from([Vec::<String>::new()]);
-    while let Some(parent) = parents.pop_front() {
-        for child in directories.list(&tx, &parent).await.ok()? {
-            let path = [parent.clone(), vec![child]].concat();
-            let directory = directories.open(&tx, &path, b"").await.ok()?;
-            if key.as_bytes().starts_with(directory.subspace().prefix()) {
-                return Some(path.join("/"));
-            }
-            parents.push_back(path);
-        }
-    }
-    None
+    let all = directories.descendants(&tx, Vec::new()).await.ok()?;
+    let found = all.iter().find(|it| key.as_bytes().starts_with(it.subspace().prefix()))?;
+    Some(found.path().join("/"))
 }
 
 /// Returns the dominant shard and its share of the store in percent.

@@ -120,4 +120,8 @@ impl Codec for DocumentCodec {
         }
         self.at(body, path, |path, value| path.values(value).into_iter().map(element).collect())
     }
+
+    fn key_fields(&self) -> &[&str] {
+        &[ID_PATH]
+    }
 }

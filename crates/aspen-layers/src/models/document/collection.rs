@@ -21,6 +21,10 @@ pub struct Collection {
     inner: Arc<Inner>,
     /// The index that queries must use.
     pub(super) named_index: Option<String>,
+    /// Its path, for the log, if it was opened by that.
+    pub(super) name: Option<Arc<str>>,
+    /// See [`Collection::filling_id_field`].
+    pub(super) fills_id_field: bool,
 }
 
 struct Inner {
@@ -94,7 +98,7 @@ impl Collection {
         let opened = Box::pin(OpenedCollection::newest(intent, database, subspace)).await?;
         let (database, subspace) = (database.clone(), subspace.clone());
         let inner = Inner { database, subspace, opened: Mutex::new(Arc::new(opened)) };
-        Ok(Self { inner: Arc::new(inner), named_index: None })
+        Ok(Self { inner: Arc::new(inner), named_index: None, name: None, fills_id_field: false })
     }
 
     /// The database that it is part of.
@@ -171,7 +175,20 @@ impl Collection {
     #[must_use]
     #[doc(alias = "hint")]
     pub fn using_index(&self, name: impl Into<String>) -> Self {
-        Self { inner: self.inner.clone(), named_index: Some(name.into()) }
+        Self { named_index: Some(name.into()), ..self.clone() }
+    }
+
+    /// Returns a handle for a caller that shows a document's id as its field `id` if that is
+    /// missing. An order by that field can then be an order by id.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn filling_id_field(&self) -> Self {
+        Self { fills_id_field: true, ..self.clone() }
+    }
+
+    pub(super) fn named(mut self, path: &[String]) -> Self {
+        self.name = Some(path.join("/").into());
+        self
     }
 
     pub(crate) fn opened(&self) -> Arc<OpenedCollection> {

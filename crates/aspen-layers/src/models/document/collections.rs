@@ -18,7 +18,7 @@ const DROP_KEYS: u32 = 5_000;
 /// The collections of a directory layer: each has a directory of its own.
 #[derive(Clone, Debug, Default)]
 pub struct Collections {
-    directories: DirectoryLayer,
+    pub(super) directories: DirectoryLayer,
     progress: RemovalProgress,
 }
 
@@ -64,7 +64,7 @@ impl Collections {
             Ok(directory)
         };
         let directory = database.run(create).await?;
-        Collection::open(database, directory.subspace()).await
+        Ok(Collection::open(database, directory.subspace()).await?.named(&path))
     }
 
     /// Opens a collection.
@@ -83,7 +83,7 @@ impl Collections {
             Err(DocumentError::NoCollection { .. }) => {
                 Err(DocumentError::NoCollection { name: dropping(&path) })
             }
-            opened => opened,
+            opened => Ok(opened?.named(&path)),
         }
     }
 
@@ -183,28 +183,9 @@ impl Collections {
         tx: &Transaction,
         below: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<Vec<Vec<String>>, DocumentError> {
-        let mut found = self.below(tx, names(below)).await?;
+        let mut found = self.directories.descendants(tx, names(below)).await?;
         found.retain(|directory| directory.layer() == LAYER);
         Ok(found.into_iter().map(|directory| directory.path().to_vec()).collect())
-    }
-
-    /// All directories below a path, in order.
-    #[boxed]
-    async fn below(
-        &self,
-        tx: &Transaction,
-        path: Vec<String>,
-    ) -> Result<Vec<Directory>, DocumentError> {
-        let (mut found, mut open) = (Vec::new(), vec![path]);
-        while let Some(path) = open.pop() {
-            for name in self.directories.list(tx, &path).await? {
-                let child = [&path[..], &[name]].concat();
-                found.push(self.directories.open(tx, &child, b"").await?);
-                open.push(child);
-            }
-        }
-        found.sort_by(|one, other| one.path().cmp(other.path()));
-        Ok(found)
     }
 
     /// Drops a collection and all its documents, a few thousand keys at a time. If interrupted,
@@ -262,7 +243,7 @@ impl Collections {
     /// Makes sure that all directories below a collection are empty, since they are removed with
     /// the collection's own.
     async fn check_alone(&self, tx: &Transaction, path: &[String]) -> Result<(), DocumentError> {
-        for directory in self.below(tx, path.to_vec()).await? {
+        for directory in self.directories.descendants(tx, path.to_vec()).await? {
             let first = RangeQuery::new(directory.subspace().all()).limit(1);
             if !tx.get_range(first).await?.entries.is_empty() {
                 let (name, below) = (path.join("/"), directory.path().join("/"));

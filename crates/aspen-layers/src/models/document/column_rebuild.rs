@@ -14,7 +14,7 @@ use super::field_recorder::add_document;
 use super::metadata::Metadata;
 use super::opened::DocumentWrite;
 use super::{Collection, Document, DocumentError};
-use crate::models::document_layout::header_key;
+use crate::models::document_layout::rebuild_key;
 use crate::models::field_list::FieldList;
 use crate::tuple;
 
@@ -107,7 +107,7 @@ impl Collection {
     }
 
     fn rebuild_key(&self) -> Result<Key, DocumentError> {
-        Ok(header_key(self.subspace(), "rebuilding")?)
+        Ok(rebuild_key(self.subspace())?)
     }
 }
 

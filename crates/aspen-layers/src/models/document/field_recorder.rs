@@ -33,6 +33,12 @@ impl FieldRecorder {
         Self { key, committed: Mutex::new(stored.and_then(FieldList::decode).map(Arc::new)) }
     }
 
+    /// Returns whether the field `id` is known not to tell a document's id.
+    pub(super) fn has_unrelated_ids(&self) -> bool {
+        let committed = self.committed.lock();
+        committed.as_ref().is_none_or(|list| list.differs_from_id && list.differs_from_integer_id)
+    }
+
     /// Makes no request unless a field is new to this handle.
     pub(super) async fn record(
         &self,

@@ -4,10 +4,9 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::Value;
 
-use super::codec::DocumentCodec;
 use super::field::{json_path, normalized_test};
 use super::{Collection, Document, DocumentError, DocumentId, JsonPath, Located};
-use crate::index::{self, Intent, Reader};
+use crate::index::Reader;
 use crate::query::{Cursor, Explanation, Predicate, Query};
 use crate::tuple::Element;
 
@@ -38,7 +37,8 @@ impl Collection {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<Found<Document>, DocumentError> {
-        let found = self.queried().await?.find(reader, normalized_query(query.into())?).await?;
+        let (reader, query) = (reader.into(), normalized_query(query.into())?);
+        let found = self.queried(&reader, &query).await?.find(reader, query).await?;
         let found = found.map_err(DocumentError::from);
         Ok(found.and_then(|((id,), body)| async move { Document::read(id, body) }).boxed())
     }
@@ -56,7 +56,8 @@ impl Collection {
         fields: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<Found<(DocumentId, Vec<Value>)>, DocumentError> {
         let (query, fields) = (normalized_query(query.into())?, json_paths(fields)?);
-        let found = self.queried().await?.select(reader, query, fields).await?;
+        let reader = reader.into();
+        let found = self.queried(&reader, &query).await?.select(reader, query, fields).await?;
         let found = found.map_err(DocumentError::from);
         Ok(found.and_then(|((id,), fields)| async move { selected(id, fields) }).boxed())
     }
@@ -72,12 +73,13 @@ impl Collection {
         fields: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<Explanation, DocumentError> {
         let (query, fields) = (normalized_query(query.into())?, json_paths(fields)?);
-        Ok(self.queried().await?.explain_select(reader, query, fields).await?)
+        let reader = reader.into();
+        Ok(self.queried(&reader, &query).await?.explain_select(reader, query, fields).await?)
     }
 
     /// Finds a page of up to `size` documents: the first page, or the one after a cursor. All pages
     /// are read at the revision of the first, so no document is skipped or repeated, whatever is
-    /// written between them.
+    /// written between them. A [live](Cursor::live) cursor reads the current state instead.
     ///
     /// # Errors
     /// As [`Collection::find`]; [`crate::query::QueryError::Compacted`] when that revision is
@@ -89,7 +91,9 @@ impl Collection {
         cursor: Option<&Cursor>,
     ) -> Result<DocumentPage, DocumentError> {
         let query = normalized_query(query.into())?;
-        let page = self.queried().await?.page(query, size, cursor).await?;
+        let snapshot = self.opened().records.page_snapshot(cursor).await?;
+        let records = self.queried(&Reader::from(&snapshot), &query).await?;
+        let page = records.page_at(&snapshot, query, size, cursor).await?;
         let documents = page.records.into_iter().map(|((id,), body)| Document::read(id, body));
         Ok(DocumentPage { documents: documents.collect::<Result<_, _>>()?, cursor: page.cursor })
     }
@@ -103,7 +107,9 @@ impl Collection {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<u64, DocumentError> {
-        Ok(self.queried().await?.count(reader, normalized_query(query.into())?).await?)
+        let query = Query { order: Vec::new(), ..normalized_query(query.into())? };
+        let reader = reader.into();
+        Ok(self.queried(&reader, &query).await?.count(reader, query).await?)
     }
 
     /// Explains how [`Collection::find`] executes a query.
@@ -115,7 +121,8 @@ impl Collection {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<Explanation, DocumentError> {
-        Ok(self.queried().await?.explain(reader, normalized_query(query.into())?).await?)
+        let (reader, query) = (reader.into(), normalized_query(query.into())?);
+        Ok(self.queried(&reader, &query).await?.explain(reader, query).await?)
     }
 
     /// Runs a JSONPath query on the documents that a query finds; documents without a match are
@@ -140,17 +147,6 @@ impl Collection {
             std::future::ready(found)
         });
         Ok(located.boxed())
-    }
-
-    /// Returns the records, limited to the named index if there is one.
-    async fn queried(&self) -> Result<index::Collection<DocumentCodec>, DocumentError> {
-        let mut opened = self.opened();
-        let Some(name) = &self.named_index else { return Ok(opened.records.clone()) };
-        // Another client may have added it.
-        if opened.metadata.options.indexes.iter().all(|index| index.name != *name) {
-            opened = self.refresh_for(Intent::Read).await?;
-        }
-        Ok(opened.records.using_index(name))
     }
 }
 

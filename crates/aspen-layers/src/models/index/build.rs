@@ -7,8 +7,9 @@ use aspen_core::pacing::{Clients, Throttle};
 use aspen_core::{Key, runtime};
 use aspen_txn::{Transaction, TransactionError};
 use futures_util::future;
+use parking_lot::Mutex;
 
-use super::build_step::{BuildStep, StepOutcome, find_index};
+use super::build_step::{BuildEnd, BuildStep, StepOutcome, find_index};
 use super::pace::Pace;
 use super::progress::StoredProgress;
 use super::statistics::decode_count;
@@ -34,6 +35,8 @@ pub struct IndexBuild<C: Codec> {
     ahead: Option<PreparedStep>,
     /// The last outdated entry that was removed.
     cleared: Option<Key>,
+    /// The end of the current partition. Steps that are prepared concurrently share it.
+    end: Mutex<Option<BuildEnd>>,
 }
 
 /// A step that is ready to be committed.
@@ -55,6 +58,7 @@ impl<C: Codec> Collection<C> {
             failures: 0,
             ahead: None,
             cleared: None,
+            end: Mutex::default(),
         }
     }
 
@@ -161,7 +165,7 @@ impl<C: Codec> IndexBuild<C> {
             self.cleared = Some(last.clone());
         }
         match step {
-            StepOutcome::Readable => self.partition += 1,
+            StepOutcome::Readable => (self.partition, self.end) = (self.partition + 1, None.into()),
             StepOutcome::Cleared(worked, _)
             | StepOutcome::Worked(worked)
             | StepOutcome::Indexed(worked, _) => {
@@ -226,6 +230,7 @@ impl<C: Codec> IndexBuild<C> {
             tx: &tx,
             keys: &inner.keys[self.partition],
             cleared: self.cleared.as_ref(),
+            end: &self.end,
         };
         match build_step.prepare(&self.name, progress, self.pace.size()).await {
             Ok(step) => Ok(PreparedStep { tx, step }),

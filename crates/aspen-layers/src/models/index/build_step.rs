@@ -1,13 +1,15 @@
 //! Single steps of an index build: one transaction on one partition.
 
-use aspen_core::{Key, KeyRange, TRANSACTION_OPERATIONS_MAX, Value};
+use aspen_core::{Key, KeyRange, Revision, TRANSACTION_OPERATIONS_MAX, Value};
 use aspen_txn::{RangeQuery, Transaction};
+use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::buffered_writes::BufferedWrites;
 use super::catalog::{Catalog, StoredIndex};
 use super::collection::CollectionInner;
 use super::entry::ENTRIES_OF_RECORD_MAX;
-use super::keys::{Keys, rest_after};
+use super::keys::{Keys, range_of, rest_after};
 use super::progress::StoredProgress;
 use super::stored_record::FirstPart;
 use super::write::{EntryDiff, write_entries};
@@ -41,6 +43,17 @@ pub(crate) struct BuildStep<'a, C: Codec> {
     pub(crate) keys: &'a Keys,
     /// The last entry that the previous step removed.
     pub(crate) cleared: Option<&'a Key>,
+    pub(crate) end: &'a Mutex<Option<BuildEnd>>,
+}
+
+/// Where the build of a partition ends. Later records were written while the index was being
+/// built, so their own writes have indexed them.
+#[derive(Clone)]
+pub(crate) struct BuildEnd {
+    /// It holds only while the catalog has this revision: the index may have been disabled since.
+    catalog: Option<Revision>,
+    /// The end of the range of records.
+    records: Bytes,
 }
 
 impl<C: Codec> BuildStep<'_, C> {
@@ -103,10 +116,19 @@ impl<C: Codec> BuildStep<'_, C> {
             Some(progress) => progress,
             None => StoredProgress::decode(self.tx.get(&progress_key).await?.as_ref())?,
         };
+        let known = self.end.lock().clone();
+        let end = match known {
+            Some(end) => end,
+            None => {
+                let current = self.current_end().await?;
+                self.end.lock().insert(current).clone()
+            }
+        };
         let mut range = self.keys.records.range();
         if let Some(last) = &progress.last {
             range = rest_after(&range, last);
         }
+        range.end = Some(end.records.max(range.start.clone()));
         let page = u32::try_from(size).unwrap_or(u32::MAX);
         let page = self.tx.get_range(RangeQuery::new(range).page(page)).await?;
         let found = page.entries.len();
@@ -115,12 +137,30 @@ impl<C: Codec> BuildStep<'_, C> {
         let mut writes = BufferedWrites::default();
         write_entries(self.tx, definition, &entries, diffs.iter(), &mut writes).await?;
         writes.apply(self.tx)?;
-        let is_last = page.next.is_none() && records.len() == found;
+        let mut is_last = page.next.is_none() && records.len() == found;
+        if is_last {
+            // The transaction has read the catalog, so it notices any later change.
+            is_last = self.current_end().await?.catalog == end.catalog;
+            self.end.lock().take_if(|_| !is_last);
+        }
         progress.done.records += records.len() as u64;
         progress.done.entries += diffs.iter().map(|it| it.added.len() as u64).sum::<u64>();
         progress.last = records.last().cloned().or(progress.last);
         self.tx.set(progress_key, progress.encode()?)?;
         Ok((records.len(), (!is_last).then_some(progress)))
+    }
+
+    /// Reads a snapshot, because a read without conflicts can miss an unfinished commit.
+    async fn current_end(&self) -> Result<BuildEnd, IndexError> {
+        let partition = range_of(std::slice::from_ref(self.keys));
+        let snapshot = self.inner.database.snapshot_of(&partition).await?;
+        let catalog = snapshot.get(&self.keys.catalog_key()?).await?;
+        let last = RangeQuery::new(self.keys.records.range()).reverse().limit(1);
+        let last = snapshot.get_range(last).await?.entries.pop();
+        Ok(BuildEnd {
+            catalog: catalog.map(|catalog| catalog.mod_revision),
+            records: last.map(|last| last.key.successor()).unwrap_or_default(),
+        })
     }
 
     /// The entries of the first records, up to the limits of a step.

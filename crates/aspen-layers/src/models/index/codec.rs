@@ -47,6 +47,10 @@ use crate::tuple::{Element, PackTuple, UnpackTuple};
 ///             _ => Err(NoSuchField::new(path)),
 ///         }
 ///     }
+///
+///     fn key_fields(&self) -> &[&str] {
+///         &["id"]
+///     }
 /// }
 /// ```
 pub trait Codec: Send + Sync + 'static {
@@ -80,6 +84,12 @@ pub trait Codec: Send + Sync + 'static {
         record: &Self::Record,
         path: &str,
     ) -> Result<Vec<Element>, NoSuchField>;
+
+    /// Returns the path of a field for each element of the key, in order. Queries that filter or
+    /// order by these fields then need no index. By default there are none.
+    fn key_fields(&self) -> &[&str] {
+        &[]
+    }
 }
 
 /// A record cannot be encoded, or bytes cannot be decoded.

@@ -16,6 +16,7 @@ use super::write::{PartitionWrite, PreparedWrite};
 use super::{
     Change, Codec, CollectionDefinition, IndexDefinition, IndexError, IndexState, Placement, Reader,
 };
+use crate::query::QueryHints;
 use crate::subspace::Subspace;
 
 /// A collection of indexed records. Every write through the collection updates the indexes in the
@@ -25,16 +26,17 @@ use crate::subspace::Subspace;
 /// [`IndexError::UnknownIndex`], since its writes would leave the index out of date.
 pub struct Collection<C: Codec> {
     pub(crate) inner: Arc<CollectionInner<C>>,
-    /// The index that queries must use.
-    pub(crate) named_index: Option<String>,
+    pub(crate) hints: QueryHints,
 }
 
 pub(crate) struct CollectionInner<C: Codec> {
     pub(crate) database: Database,
-    subspace: Subspace,
+    pub(crate) subspace: Subspace,
     pub(crate) codec: C,
     pub(crate) placement: Placement,
     pub(crate) indexes: Vec<IndexDefinition<C>>,
+    /// See [`IndexDefinition::primary`].
+    pub(crate) primary: IndexDefinition<C>,
     /// The keys of each partition.
     pub(crate) keys: Arc<[Keys]>,
     pub(crate) catalog_cache: CatalogCache,
@@ -45,7 +47,7 @@ pub(crate) struct CollectionInner<C: Codec> {
 
 impl<C: Codec> Clone for Collection<C> {
     fn clone(&self) -> Self {
-        Self { inner: self.inner.clone(), named_index: self.named_index.clone() }
+        Self { inner: self.inner.clone(), hints: self.hints.clone() }
     }
 }
 
@@ -88,6 +90,7 @@ impl<C: Codec> Collection<C> {
         let inner = CollectionInner {
             database,
             subspace,
+            primary: IndexDefinition::primary(&codec),
             codec,
             placement,
             indexes,
@@ -96,7 +99,7 @@ impl<C: Codec> Collection<C> {
             statistics_cache,
             pending_generation: is_pending.then_some(generation),
         };
-        Ok(Self { inner: Arc::new(inner), named_index: None })
+        Ok(Self { inner: Arc::new(inner), hints: QueryHints::default() })
     }
 
     /// The database that it is part of.
@@ -309,6 +312,11 @@ impl<C: Codec> Collection<C> {
 }
 
 impl<C: Codec> CollectionInner<C> {
+    /// The index at a position in the definitions, or else the primary one.
+    pub(crate) fn definition(&self, at: Option<usize>) -> &IndexDefinition<C> {
+        at.map_or(&self.primary, |at| &self.indexes[at])
+    }
+
     /// The partition of a record.
     pub(crate) fn partition_of(&self, key: &C::Key) -> Result<usize, IndexError> {
         partition_of(key, self.keys.len())

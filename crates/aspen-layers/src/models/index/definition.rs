@@ -109,6 +109,13 @@ impl<C: Codec> IndexDefinition<C> {
         self.column(path.into(), true)
     }
 
+    /// Describes the records themselves as an index on the fields of their key, such as `@id`.
+    pub(crate) fn primary(codec: &C) -> Self {
+        let fields = codec.key_fields();
+        let name = format!("@{}", fields.join(",").trim_start_matches('@'));
+        fields.iter().fold(Self::new(name).unique(), |index, path| index.field(*path))
+    }
+
     fn column(mut self, path: String, each: bool) -> Self {
         self.columns.push(Column { path, each });
         self

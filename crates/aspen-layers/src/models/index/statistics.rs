@@ -7,7 +7,7 @@
 //! over its lifetime a record costs the reading of about two entries. Old statistics make a plan
 //! slower, never wrong.
 
-use aspen_core::{Key, KeyRange, Value};
+use aspen_core::{ErrorKind, Key, KeyRange, Value};
 use aspen_txn::{RangeQuery, Transaction};
 use bytes::Bytes;
 
@@ -92,7 +92,8 @@ impl<C: Codec> CollectionInner<C> {
     ) -> Result<(), IndexError> {
         let Some(definition) = index.definition_in(&self.indexes) else { return Ok(()) };
         let keys = &self.keys[partition];
-        let stored = self.scan_entries(keys, index.number, definition).await?.encode()?;
+        let statistics = self.scan_entries(keys, index.number, definition).await?;
+        let stored = statistics.encode()?;
         let store = async |tx: Transaction| {
             // Nothing is stored for an index that was dropped in the meantime.
             let catalog = Catalog::decode(tx.get(&keys.catalog_key()?).await?.as_ref())?;
@@ -102,7 +103,11 @@ impl<C: Codec> CollectionInner<C> {
                 false => Ok(()),
             }
         };
-        self.database.run(store).await
+        let result: Result<(), IndexError> = self.database.run(store).await;
+        if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied) {
+            self.statistics_cache.keep_unstored((partition, index.number), statistics);
+        }
+        result
     }
 
     /// Reads all entries, each page at the newest revision: estimates need no consistent state.

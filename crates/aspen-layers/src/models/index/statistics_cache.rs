@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::ErrorKind;
 use aspen_core::runtime::{self, Instant};
 use parking_lot::Mutex;
 
@@ -52,6 +53,8 @@ impl PlannerStatistics {
 #[derive(Default)]
 pub(crate) struct StatisticsCache {
     last: Mutex<Option<CachedStatistics>>,
+    /// Statistics that this handle has collected and may not write.
+    unstored: Mutex<BTreeMap<IndexPartition, Arc<IndexStatistics>>>,
     /// Held while statistics are collected in the background, so that one task does it at a time.
     analyzing: Arc<tokio::sync::Mutex<()>>,
 }
@@ -67,6 +70,10 @@ impl StatisticsCache {
     /// Drops the cached statistics after newer ones were stored.
     pub(crate) fn clear(&self) {
         *self.last.lock() = None;
+    }
+
+    pub(crate) fn keep_unstored(&self, index: IndexPartition, statistics: IndexStatistics) {
+        self.unstored.lock().insert(index, Arc::new(statistics));
     }
 
     fn get(&self, indexes: &[IndexPartition]) -> Option<Arc<PlannerStatistics>> {
@@ -112,9 +119,10 @@ impl<C: Codec> CollectionInner<C> {
         let records = counts.iter().map(|count| decode_count(count.as_ref())).collect();
         let mut statistics = PlannerStatistics { records, ..PlannerStatistics::default() };
         for (index, value) in indexes.iter().zip(values) {
-            if let Some(of_index) = IndexStatistics::decode(value.as_ref())? {
-                statistics.indexes.insert(*index, Arc::new(of_index));
-            }
+            let stored = IndexStatistics::decode(value.as_ref())?.map(Arc::new);
+            let unstored = self.statistics_cache.unstored.lock().get(index).cloned();
+            let newest = unstored.into_iter().chain(stored).max_by_key(|known| known.records);
+            statistics.indexes.extend(newest.map(|newest| (*index, newest)));
         }
         Ok(statistics)
     }
@@ -144,7 +152,10 @@ impl<C: Codec> CollectionInner<C> {
         for (partition, number) in outdated {
             let indexes = catalogs.get(partition).into_iter().flat_map(|it| &it.indexes);
             for index in indexes.filter(|index| index.number == number) {
-                self.analyze(partition, index).await?;
+                match self.analyze(partition, index).await {
+                    Err(error) if error.kind() == ErrorKind::Denied => {}
+                    analyzed => analyzed?,
+                }
             }
         }
         self.statistics_cache.clear();

@@ -10,11 +10,12 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::QueryError;
+use super::ordering::IndexOrder;
 use super::plan::{IndexAccess, PlannedAccess};
-use super::ranges::with_prefix;
+use super::ranges::{leading, with_prefix};
 use crate::index::{Codec, CollectionInner, IndexEntry, Keys, Reader, packed, unpacked};
 use crate::subspace::Subspace;
-use crate::tuple::Element;
+use crate::tuple::{self, Element};
 
 pub(crate) type Stream<T> = BoxStream<'static, Result<T, QueryError>>;
 
@@ -52,6 +53,8 @@ pub(crate) enum Content {
     },
     /// Only the record's key is known.
     Nothing,
+    /// A key from the query, which may have no record.
+    Guess,
 }
 
 /// A source of candidates: a collection, a reader, and where to start.
@@ -75,7 +78,8 @@ impl<C: Codec> Clone for Source<C> {
 impl<C: Codec> Source<C> {
     pub(crate) fn candidates(self, access: &PlannedAccess) -> Stream<Candidate<C::Key>> {
         match access {
-            PlannedAccess::Scan { .. } => self.of_partitions(false, |source, at| source.scan(at)),
+            PlannedAccess::Scan { .. } => self
+                .of_partitions(false, |source, at| source.records(at, &[KeyRange::all()], false)),
             PlannedAccess::Index(access) => self.index(access),
             PlannedAccess::Intersection(all) => {
                 self.of_partitions(false, |source, at| source.intersection(at, all))
@@ -85,9 +89,39 @@ impl<C: Codec> Source<C> {
     }
 
     fn index(self, access: &IndexAccess) -> Stream<Candidate<C::Key>> {
-        self.of_partitions(access.is_reverse, |source, at| {
-            source.entries(at, access, source.after.clone())
+        let is_reverse = access.order.is_reverse;
+        if let Some(keys) = self.lookups(access) {
+            return stream::iter(keys.into_iter().map(Ok)).boxed();
+        }
+        self.of_partitions(is_reverse, |source, at| match access.definition {
+            None => source.records(at, &access.ranges, is_reverse),
+            Some(_) if access.order.merged_after > 0 => source.merged_entries(at, access),
+            Some(_) => {
+                let ranges = rest_of(&access.ranges, source.after.as_ref(), is_reverse);
+                source.entries(at, access, ranges, ENTRIES_PAGE)
+            }
         })
+    }
+
+    /// The keys that a query lists, unless one has a type that keys do not have.
+    fn lookups(&self, access: &IndexAccess) -> Option<Vec<Candidate<C::Key>>> {
+        if !access.is_lookup {
+            return None;
+        }
+        let mut keys = Vec::new();
+        for KeyRange { start, .. } in &access.ranges {
+            let key: C::Key = tuple::unpack(start).ok()?;
+            // A key that is too long has no record.
+            if self.inner.record_key(&key).is_ok() {
+                let (position, content) = (start.clone(), Content::Guess);
+                keys.push(Candidate { position, key, alternative: 0, content });
+            }
+        }
+        keys.retain(|key| is_after(&key.position, self.after.as_ref(), access.order.is_reverse));
+        if access.order.is_reverse {
+            keys.reverse();
+        }
+        Some(keys)
     }
 
     /// The candidates of all partitions, merged in order.
@@ -124,14 +158,16 @@ impl<C: Codec> Source<C> {
         &self.inner.keys[partition]
     }
 
-    /// All records of a partition.
-    fn scan(&self, partition: usize) -> Stream<Candidate<C::Key>> {
+    /// The records of a partition in ranges of their keys.
+    fn records(
+        &self,
+        partition: usize,
+        ranges: &[KeyRange],
+        is_reverse: bool,
+    ) -> Stream<Candidate<C::Key>> {
         let records = self.keys(partition).records.clone();
-        let mut range = records.range();
-        if let Some(after) = &self.after {
-            range.start = range.start.max([&records.prefix()[..], after, &[0]].concat().into());
-        }
-        let pairs = self.pairs(range, false, SCAN_RESULTS_MAX);
+        let ranges = rest_of(ranges, self.after.as_ref(), is_reverse);
+        let pairs = self.pairs_of_ranges(&records, ranges, is_reverse, SCAN_RESULTS_MAX);
         let candidate = move |(stored, value): (Key, Value)| {
             let key = unpacked(&stored, &records)?;
             let position = stored.clone().into_bytes().slice(records.prefix().len()..);
@@ -141,33 +177,76 @@ impl<C: Codec> Source<C> {
         pairs.and_then(move |pair| std::future::ready(candidate(pair))).boxed()
     }
 
-    /// The entries of an index in a partition after a position, in their order.
+    /// The entries in some ranges of an index in a partition, in their order.
     fn entries(
         &self,
         partition: usize,
         access: &IndexAccess,
-        after: Option<Bytes>,
+        ranges: Vec<KeyRange>,
+        page_max: u32,
     ) -> Stream<Candidate<C::Key>> {
         let entries = match self.keys(partition).entries(access.numbers[partition]) {
             Ok(entries) => entries,
             Err(error) => return stream::iter([Err(error.into())]).boxed(),
         };
-        let left =
-            access.ranges.iter().map(|range| rest_after(range, after.as_ref(), access.is_reverse));
-        let mut ranges: Vec<KeyRange> = left.filter(|range| !range.is_empty()).collect();
-        if access.is_reverse {
-            ranges.reverse();
-        }
-        let columns = self.inner.indexes[access.definition].columns().len();
-        let (source, prefix) = (self.clone(), entries.prefix().clone());
-        let is_reverse = access.is_reverse;
-        let started = stream::iter(ranges).map(move |range| {
-            let pairs = source.pairs(with_prefix(&prefix, &range), is_reverse, ENTRIES_PAGE);
-            with_first_read(pairs)
-        });
-        let pairs = started.buffered(RANGES_AHEAD).flatten();
+        let columns = self.inner.definition(access.definition).columns().len();
+        let pairs = self.pairs_of_ranges(&entries, ranges, access.order.is_reverse, page_max);
         let candidate = move |(key, value)| entry_candidate(&entries, columns, key, &value);
         pairs.and_then(move |pair| std::future::ready(candidate(pair))).boxed()
+    }
+
+    /// The entries of all ranges, merged. A position is the later columns and the record's key.
+    fn merged_entries(&self, partition: usize, access: &IndexAccess) -> Stream<Candidate<C::Key>> {
+        let IndexOrder { merged_after, is_reverse, .. } = access.order;
+        let definition = self.inner.definition(access.definition);
+        let count = u32::try_from(access.ranges.len()).unwrap_or(u32::MAX);
+        let page_max = (ENTRIES_PAGE / count.max(1)).max(FIRST_PAGE);
+        let streams = access.ranges.iter().map(|range| {
+            let (prefix, mut rest) = (leading(&range.start, merged_after), range.clone());
+            if let Some(after) = &self.after {
+                let at = Bytes::from([&prefix[..], after].concat());
+                // The key of a unique entry ends after its columns.
+                match definition.is_unique() && !is_reverse {
+                    true => rest.start = rest.start.max(leading(&at, definition.columns().len())),
+                    false => rest = rest_after(range, Some(&at), is_reverse),
+                }
+            }
+            let entries = self.entries(partition, access, vec![rest], page_max);
+            let after = self.after.clone();
+            let reposition = move |candidate: Candidate<C::Key>| {
+                let mut position = Vec::new();
+                if let Content::Entry { columns, .. } = &candidate.content {
+                    for column in &columns[merged_after..] {
+                        position.extend(packed(&(column,))?);
+                    }
+                }
+                position.extend(packed(&candidate.key)?);
+                let position = Bytes::from(position);
+                let is_wanted = is_after(&position, after.as_ref(), is_reverse);
+                Ok(is_wanted.then_some(Candidate { position, ..candidate }))
+            };
+            entries.try_filter_map(move |entry| std::future::ready(reposition(entry))).boxed()
+        });
+        merged(streams.collect(), is_reverse)
+    }
+
+    /// The keys and values in ascending ranges of a subspace.
+    fn pairs_of_ranges(
+        &self,
+        subspace: &Subspace,
+        ranges: Vec<KeyRange>,
+        is_reverse: bool,
+        page_max: u32,
+    ) -> Stream<(Key, Value)> {
+        let ranges = ranges.iter().map(|range| with_prefix(subspace.prefix(), range));
+        let mut ranges: Vec<KeyRange> = ranges.filter(|range| !range.is_empty()).collect();
+        if is_reverse {
+            ranges.reverse();
+        }
+        let source = self.clone();
+        let started = stream::iter(ranges)
+            .map(move |range| with_first_read(source.pairs(range, is_reverse, page_max)));
+        started.buffered(RANGES_AHEAD).flatten().boxed()
     }
 
     /// The keys and values of a range, page by page.
@@ -198,9 +277,11 @@ impl<C: Codec> Source<C> {
         let after = self.after.as_ref();
         let streams = all.iter().map(|access| {
             // The columns have a single value, which the record's key follows.
-            let begin = access.ranges.first().map(|range| range.start.clone()).unwrap_or_default();
-            let after = after.map(|after| [&begin[..], &after[..]].concat().into());
-            self.entries(partition, access, after).map(|candidate| {
+            let columns = self.inner.definition(access.definition).columns().len();
+            let begin = access.ranges.first().map(|range| leading(&range.start, columns));
+            let after = after.zip(begin).map(|(after, begin)| [&begin[..], after].concat().into());
+            let ranges = rest_of(&access.ranges, after.as_ref(), false);
+            self.entries(partition, access, ranges, ENTRIES_PAGE).map(|candidate| {
                 let candidate = candidate?;
                 let (position, content) = (packed(&candidate.key)?, Content::Nothing);
                 Ok(Candidate { position, content, ..candidate })
@@ -208,6 +289,14 @@ impl<C: Codec> Source<C> {
         });
         intersected(streams.map(StreamExt::boxed).collect())
     }
+}
+
+fn is_after(position: &Bytes, after: Option<&Bytes>, is_reverse: bool) -> bool {
+    after.is_none_or(|after| if is_reverse { position < after } else { position > after })
+}
+
+fn rest_of(ranges: &[KeyRange], after: Option<&Bytes>, is_reverse: bool) -> Vec<KeyRange> {
+    ranges.iter().map(|range| rest_after(range, after, is_reverse)).collect()
 }
 
 /// The rest of a range after a position.
@@ -229,7 +318,7 @@ async fn with_first_read<T: Send + 'static>(mut stream: Stream<T>) -> Stream<T> 
     }
 }
 
-fn entry_candidate<K: crate::tuple::UnpackTuple>(
+fn entry_candidate<K: tuple::UnpackTuple>(
     entries: &Subspace,
     columns: usize,
     key: Key,

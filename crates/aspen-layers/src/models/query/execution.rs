@@ -12,6 +12,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use super::candidates::{Candidate, Content, Source, Stream};
 use super::matching::follows_from;
 use super::plan::{Choice, IndexAccess, PlannedAccess};
+use super::slow_log::QueryWork;
 use super::{Order, Predicate, Query, QueryError};
 use crate::index::{Codec, CollectionInner, IndexError, Reader, display_key, field_values, packed};
 use crate::tuple::{self, Element, Tuple};
@@ -40,6 +41,8 @@ pub(crate) struct Row<C: Codec> {
     pub(crate) record: Option<C::Record>,
     /// The selected fields.
     pub(crate) fields: Vec<Element>,
+    /// The length of the part of a sort key in whose order the rows are found.
+    presorted: usize,
     /// An estimate of its memory.
     bytes: usize,
 }
@@ -51,6 +54,13 @@ pub(crate) struct Execution<C: Codec> {
     pub(crate) query: Query,
     pub(crate) select: Option<Vec<String>>,
     pub(crate) choice: Choice,
+    pub(crate) work: QueryWork,
+}
+
+impl<C: Codec> Drop for Execution<C> {
+    fn drop(&mut self) {
+        self.work.log_if_slow(&self.inner.subspace, &self.query, &self.choice);
+    }
 }
 
 impl<C: Codec> Execution<C> {
@@ -58,30 +68,44 @@ impl<C: Codec> Execution<C> {
     pub(crate) fn rows(self, after: Option<Bytes>, limit: Option<u64>) -> Stream<Row<C>> {
         let this = Arc::new(self);
         let sorts = this.choice.sorts;
+        let wanted = match sorts {
+            false => limit,
+            // The sort reads on to the end of the last ties.
+            true if this.choice.access.order().fields > 0 => limit.map(|it| it.saturating_mul(2)),
+            true => None,
+        };
         let source = Source {
             inner: this.inner.clone(),
             reader: this.reader.clone(),
-            wanted: limit.filter(|_| !sorts),
+            wanted,
             after: after.clone().filter(|_| !sorts),
         };
         let candidates = source.candidates(&this.choice.access);
-        let matching = this.matching(candidates);
+        let matching = this.clone().matching(candidates, wanted);
         let rows = match sorts {
             true => stream::once(sorted(matching, after, limit)).try_flatten().boxed(),
             false => matching,
         };
+        let rows = rows.inspect_ok(move |_| this.work.count_result());
         match limit.map(|limit| usize::try_from(limit).unwrap_or(usize::MAX)) {
             Some(limit) => rows.take(limit).boxed(),
-            None => rows,
+            None => rows.boxed(),
         }
     }
 
     /// Looks up the records of candidates in batches, and keeps those that match.
-    fn matching(self: Arc<Self>, candidates: Stream<Candidate<C::Key>>) -> Stream<Row<C>> {
+    fn matching(
+        self: Arc<Self>,
+        candidates: Stream<Candidate<C::Key>>,
+        wanted: Option<u64>,
+    ) -> Stream<Row<C>> {
+        let count = wanted.map_or(LOOK_UP_FIRST, |wanted| {
+            usize::try_from(wanted).unwrap_or(usize::MAX).clamp(1, LOOK_UP_FIRST)
+        });
         let chunks = candidates.try_ready_chunks(LOOK_UP_MAX);
         let chunks = chunks.map_err(|TryReadyChunksError(_, error)| error).boxed();
         let pending = VecDeque::new();
-        let look_up = LookUp { execution: self, chunks, pending, count: LOOK_UP_FIRST };
+        let look_up = LookUp { execution: self, chunks, pending, count };
         let rows = stream::try_unfold(look_up, |mut look_up| async move {
             let rows = look_up.next().await?;
             Ok::<_, QueryError>(rows.map(|rows| (rows, look_up)))
@@ -97,10 +121,12 @@ impl<C: Codec> Execution<C> {
     ) -> Result<(usize, Option<Row<C>>), QueryError> {
         let Candidate { position, key, alternative, content } = candidate;
         let is_match = self.is_proved_by(&content);
+        self.work.count_read();
         let (stored, value, entry) = match content {
             Content::Record(stored, value) => (stored, value, None),
             content => match found.next() {
                 Some((stored, Some(value))) => (stored, value, Some(content)),
+                Some((_, None)) if matches!(content, Content::Guess) => return Ok((0, None)),
                 _ => return Err(dangling_entry(&key, &self.choice.access).into()),
             },
         };
@@ -113,10 +139,10 @@ impl<C: Codec> Execution<C> {
             return Ok((bytes, None));
         }
         let mut lookup = |path: &str| self.values(&key, &record, path);
-        let position = self.position(position, &key, &mut lookup)?;
+        let (position, presorted) = self.position(position, &key, &mut lookup)?;
         let fields = self.fields(&mut lookup)?;
         let record = self.select.is_none().then_some(record);
-        Ok((bytes, Some(Row { position, key, record, fields, bytes })))
+        Ok((bytes, Some(Row { position, key, record, fields, presorted, bytes })))
     }
 
     /// Whether an index entry alone shows that its record matches, which then need not be parsed.
@@ -126,7 +152,7 @@ impl<C: Codec> Execution<C> {
         else {
             return false;
         };
-        let index = &self.inner.indexes[access.definition];
+        let index = self.inner.definition(access.definition);
         follows_from(&self.query.filter, &index.columns, columns)
     }
 
@@ -138,7 +164,8 @@ impl<C: Codec> Execution<C> {
         else {
             return Ok(None);
         };
-        let index = &self.inner.indexes[access.definition];
+        let index = self.inner.definition(access.definition);
+        self.work.count_read();
         let mut lookup = |path: &str| match index.value_at(path, &columns, &covered) {
             Some(value) => Ok(vec![value.clone()]),
             None => Err(IndexError::corrupt("an entry", format!("it lacks `{path}`")).into()),
@@ -146,9 +173,9 @@ impl<C: Codec> Execution<C> {
         if !self.query.filter.holds(&mut lookup)? {
             return Ok(None);
         }
-        let position = self.position(position, &key, &mut lookup)?;
-        let fields = self.fields(&mut lookup)?;
-        Ok(Some(Row { position, key, record: None, fields, bytes: ROW_BYTES + bytes.len() }))
+        let (position, presorted) = self.position(position, &key, &mut lookup)?;
+        let (fields, bytes) = (self.fields(&mut lookup)?, ROW_BYTES + bytes.len());
+        Ok(Some(Row { position, key, record: None, fields, presorted, bytes }))
     }
 
     fn values(
@@ -213,27 +240,28 @@ impl<C: Codec> Execution<C> {
         record: &C::Record,
     ) -> Result<Option<Bytes>, QueryError> {
         let none = crate::subspace::Subspace::default();
-        let index = &self.inner.indexes[access.definition];
+        let index = self.inner.definition(access.definition);
         let all = index.entries_of(&self.inner.codec, &none, key, record)?;
         let mut read = all
             .into_keys()
             .map(Key::into_bytes)
             .filter(|entry| access.ranges.iter().any(|range| range.contains(entry)));
-        Ok(if access.is_reverse { read.next_back() } else { read.next() })
+        Ok(if access.order.is_reverse { read.next_back() } else { read.next() })
     }
 
-    /// The position of a row in the results: that of the access path, or the sort key.
+    /// The position of a row in the results: that of the access path, or the sort key. Also
+    /// returns [`Row::presorted`].
     fn position(
         &self,
         position: Bytes,
         key: &C::Key,
         lookup: &mut impl FnMut(&str) -> Result<Vec<Element>, QueryError>,
-    ) -> Result<Bytes, QueryError> {
+    ) -> Result<(Bytes, usize), QueryError> {
         if !self.choice.sorts {
-            return Ok(position);
+            return Ok((position, 0));
         }
-        let mut bytes = Vec::new();
-        for Order { path, is_descending } in &self.query.order {
+        let (mut bytes, mut presorted) = (Vec::new(), 0);
+        for (number, Order { path, is_descending }) in self.query.order.iter().enumerate() {
             let mut values = lookup(path)?;
             if values.len() > 1 {
                 let (key, count) = (display_key(key), values.len());
@@ -241,9 +269,12 @@ impl<C: Codec> Execution<C> {
             }
             let value = values.pop().unwrap_or(Element::Null);
             append(&mut bytes, &value, *is_descending)?;
+            if number < self.choice.access.order().fields {
+                presorted = bytes.len();
+            }
         }
         bytes.extend(packed(key)?);
-        Ok(bytes.into())
+        Ok((bytes.into(), presorted))
     }
 
     fn fields(
@@ -316,7 +347,9 @@ impl<C: Codec> LookUp<C> {
                 return Ok(rows);
             }
         }
-        self.count = if bytes * 2 < LOOK_UP_BYTES { self.count * 2 } else { self.count };
+        // A batch that began at the query's limit catches up faster.
+        let growth = if self.count < LOOK_UP_FIRST && bytes * 4 < LOOK_UP_BYTES { 4 } else { 2 };
+        self.count = if bytes * 2 < LOOK_UP_BYTES { self.count * growth } else { self.count };
         self.count = self.count.min(LOOK_UP_MAX);
         Ok(rows)
     }
@@ -364,6 +397,12 @@ async fn sorted<C: Codec>(
     while let Some(row) = rows.try_next().await? {
         if after.as_ref().is_some_and(|after| row.position <= *after) {
             continue;
+        }
+        // Every later row is beyond the limit too.
+        let is_beyond =
+            |last: &Row<C>| last.position[..last.presorted] != row.position[..row.presorted];
+        if kept.len() >= limit && kept.values().next_back().is_some_and(is_beyond) {
+            break;
         }
         bytes += row.bytes + row.position.len();
         kept.insert(row.position.clone(), row);

@@ -9,7 +9,8 @@ use futures_util::{StreamExt, TryStreamExt};
 use super::execution::{Execution, Row};
 use super::plan::{Choice, Plan};
 use super::planner::plan;
-use super::{Cursor, Explanation, Query, QueryError};
+use super::slow_log::QueryWork;
+use super::{Cursor, Explanation, Query, QueryError, QueryHints};
 use crate::index::{Codec, Collection, Reader};
 use crate::tuple::Element;
 
@@ -30,7 +31,7 @@ pub struct QueryPage<T> {
     pub records: Vec<T>,
     /// The cursor for the next page; `None` after the last one.
     pub cursor: Option<Cursor>,
-    /// The revision at which all pages are read, or that of each shard.
+    /// The revision at which the page was read, or that of each shard.
     pub revision: Position,
 }
 
@@ -41,7 +42,8 @@ impl<C: Codec> Collection<C> {
     #[must_use]
     #[doc(alias = "hint")]
     pub fn using_index(&self, name: impl Into<String>) -> Self {
-        Self { inner: self.inner.clone(), named_index: Some(name.into()) }
+        let hints = QueryHints { index: Some(name.into()), ..self.hints.clone() };
+        Self { inner: self.inner.clone(), hints }
     }
 
     /// Finds the records that match.
@@ -131,7 +133,8 @@ impl<C: Codec> Collection<C> {
 
     /// A page of up to [`QUERY_PAGE_MAX`] matching records: the first page, or the one after a
     /// cursor. All pages are read at the revision of the first, so together they are the result of
-    /// [`Collection::find`] at that revision, whatever is written in the meantime.
+    /// [`Collection::find`] at that revision, whatever is written in the meantime. A
+    /// [live](Cursor::live) cursor reads the current state instead.
     ///
     /// # Errors
     /// [`QueryError::Compacted`] when that revision is compacted; [`QueryError::Cursor`] when the
@@ -142,11 +145,18 @@ impl<C: Codec> Collection<C> {
         size: usize,
         cursor: Option<&Cursor>,
     ) -> Result<QueryPage<(C::Key, C::Record)>, QueryError> {
-        let snapshot = match cursor {
+        self.page_at(&self.page_snapshot(cursor).await?, query, size, cursor).await
+    }
+
+    /// Returns the state in which the page after a cursor is read.
+    pub(crate) async fn page_snapshot(
+        &self,
+        cursor: Option<&Cursor>,
+    ) -> Result<Snapshot, QueryError> {
+        Ok(match cursor.filter(|cursor| !cursor.is_live) {
             Some(cursor) => self.resume_snapshot(cursor.revision.clone()),
             None => self.snapshot().await?,
-        };
-        self.page_at(&snapshot, query, size, cursor).await
+        })
     }
 
     /// Reads a page as [`Collection::page`] does, from a snapshot. Its revision can be pinned, so
@@ -165,7 +175,8 @@ impl<C: Codec> Collection<C> {
             return Err(InvalidRequest::limit("QUERY_PAGE_MAX", QUERY_PAGE_MAX, size).into());
         }
         let revision = snapshot.position().clone();
-        if let Some(cursor) = cursor.filter(|cursor| cursor.revision != revision) {
+        if let Some(cursor) = cursor.filter(|cursor| !cursor.is_live && cursor.revision != revision)
+        {
             let (one, other) = (cursor.revision.revision(), revision.revision());
             let detail = format!("it is for revision {one}, not {other}, or for different shards");
             return Err(QueryError::Cursor { detail });
@@ -177,8 +188,11 @@ impl<C: Codec> Collection<C> {
         let reader = Reader::from(snapshot);
         let hinted = Query { limit: Some(wanted), ..query };
         let route = cursor.map(|cursor| &cursor.route);
-        let Plan { query, choice, .. } = plan(self, &reader, hinted, None, route).await?;
-        let (route, hash) = (choice.access.route(), hash_of(&query));
+        let Plan { query, hash, choice, .. } = plan(self, &reader, hinted, None, route).await?;
+        let (route, definitions) = (choice.route(), self.hash_of_definitions(&choice));
+        if cursor.and_then(|cursor| cursor.definitions).is_some_and(|hash| hash != definitions) {
+            return Err(QueryError::Cursor { detail: "its index has been redefined".to_owned() });
+        }
         if cursor.is_some_and(|cursor| cursor.query != hash) {
             let detail = "it is for a different filter or order".to_owned();
             return Err(QueryError::Cursor { detail });
@@ -199,6 +213,8 @@ impl<C: Codec> Collection<C> {
             route,
             position,
             count: before + rows.len() as u64,
+            is_live: cursor.is_some_and(Cursor::is_live),
+            definitions: Some(definitions),
         });
         Ok(QueryPage { records: rows.into_iter().filter_map(record).collect(), cursor, revision })
     }
@@ -241,14 +257,15 @@ impl<C: Codec> Collection<C> {
         choice: Choice,
         select: Option<Vec<String>>,
     ) -> Execution<C> {
-        Execution { inner: self.inner.clone(), reader, query, select, choice }
+        let work = QueryWork::new(self.hints.name.clone());
+        Execution { inner: self.inner.clone(), reader, query, select, choice, work }
     }
-}
 
-/// The hash by which a cursor recognizes its query. It does not include the limit.
-fn hash_of(query: &Query) -> u64 {
-    let Query { filter, order, .. } = query;
-    seahash::hash(format!("{order:?} {filter}").as_bytes())
+    fn hash_of_definitions(&self, choice: &Choice) -> u64 {
+        let stored = choice.access.indexes().into_iter().filter_map(|access| access.definition);
+        let definitions: String = stored.map(|at| self.inner.indexes[at].to_string()).collect();
+        seahash::hash(definitions.as_bytes())
+    }
 }
 
 fn record<C: Codec>(row: Row<C>) -> Option<(C::Key, C::Record)> {

@@ -4,7 +4,7 @@ use aspen_core::KeyRange;
 use bytes::Bytes;
 
 use super::ranges::{beginning_with, passing, with_element};
-use super::{Order, Predicate, Test};
+use super::{Predicate, Test};
 use crate::index::{Codec, Column, IndexDefinition, IndexError};
 use crate::tuple::Element;
 
@@ -29,12 +29,13 @@ pub(crate) struct IndexMatch {
 pub(crate) type UnusableReason = &'static str;
 
 impl IndexMatch {
-    /// Matches an index to conditions that must all hold.
+    /// Matches an index to conditions that must all hold. `key` has the fields of a record's key.
     ///
     /// # Errors
     /// The outer error when a value cannot be packed; the inner one when the index cannot be used.
     pub(crate) fn of<C: Codec>(
         index: &IndexDefinition<C>,
+        key: &[Column],
         conjuncts: &[Predicate],
     ) -> Result<Result<Self, UnusableReason>, IndexError> {
         if !is_implied(&index.only, conjuncts) {
@@ -49,16 +50,18 @@ impl IndexMatch {
         if !all_wanted {
             return Ok(Err("records without a value are not in it"));
         }
-        Self::narrowed(index, conjuncts).map(Ok)
+        Self::narrowed(index, key, conjuncts).map(Ok)
     }
 
     fn narrowed<C: Codec>(
         index: &IndexDefinition<C>,
+        key: &[Column],
         conjuncts: &[Predicate],
     ) -> Result<Self, IndexError> {
         let mut begins: Vec<Bytes> = vec![Bytes::new()];
         let (mut single, mut fixed, mut conditions) = (0, 0, Vec::new());
-        for column in &index.columns {
+        // The key of a unique entry does not end with the record's key.
+        for column in index.columns.iter().chain(key.iter().filter(|_| !index.unique)) {
             let tests = usable(column, tests_of(conjuncts, column));
             let condition =
                 |test: &Test| Predicate::Field { path: column.path.clone(), test: test.clone() };
@@ -91,23 +94,26 @@ impl IndexMatch {
 
     /// Whether entries are in the order of their records' keys, since all columns have one value.
     pub(crate) fn is_by_key(&self, columns: usize) -> bool {
-        self.single == columns && self.ranges.len() == 1
+        self.single >= columns && !self.ranges.is_empty()
     }
+}
 
-    /// `None` when the index does not provide the order; otherwise whether it has to be read in
-    /// reverse.
-    pub(crate) fn direction(&self, columns: &[Column], order: &[Order]) -> Option<bool> {
-        let (single, rest) = columns.split_at(self.single);
-        let is_single =
-            |order: &&Order| single.iter().any(|column| !column.each && column.path == order.path);
-        let order: Vec<&Order> = order.iter().filter(|order| !is_single(order)).collect();
-        let reverse = order.first().is_some_and(|order| order.is_descending);
-        let follows = order.len() <= rest.len()
-            && order.iter().zip(rest).all(|(order, column)| {
-                order.is_descending == reverse && !column.each && column.path == order.path
-            });
-        follows.then_some(reverse)
+/// Turns `a = 1 | a = 2` into `a in (1, 2)`.
+pub(super) fn as_list(predicate: &Predicate) -> Option<Predicate> {
+    let Predicate::Or(any) = predicate else { return None };
+    let Predicate::Field { path: first, .. } = any.first()? else { return None };
+    let mut all = Vec::new();
+    for alternative in any {
+        match alternative {
+            Predicate::Field { path, test: Test::In(values) } if path == first => {
+                all.extend(values.iter().cloned());
+            }
+            _ => return None,
+        }
     }
+    all.sort();
+    all.dedup();
+    (all.len() > 1).then(|| Predicate::Field { path: first.clone(), test: Test::In(all) })
 }
 
 /// Whether every record matches that has these values, among others, in these columns.

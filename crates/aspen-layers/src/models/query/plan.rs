@@ -2,19 +2,22 @@
 
 use aspen_core::KeyRange;
 
+use super::ordering::IndexOrder;
 use super::route::{Route, RouteKind};
 use super::{AccessPath, Explanation, IndexPath, Order, OrderSource, Predicate, Query};
 
 /// The ranges of an index that a plan reads.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexAccess {
-    /// The position of the index in the collection's definitions.
-    pub(crate) definition: usize,
+    /// The position of the index in the collection's definitions; `None` for the primary one.
+    pub(crate) definition: Option<usize>,
     /// The index's number in each partition.
     pub(crate) numbers: Vec<u32>,
     pub(crate) ranges: Vec<KeyRange>,
-    pub(crate) is_reverse: bool,
+    pub(crate) order: IndexOrder,
     pub(crate) is_covering: bool,
+    /// Whether each range is the key of one record.
+    pub(crate) is_lookup: bool,
     /// Whether a record may have several entries in the ranges.
     pub(crate) has_several: bool,
     /// The description for explanations.
@@ -46,6 +49,8 @@ pub(crate) struct Choice {
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) query: Query,
+    /// The hash by which a cursor recognizes its query. It does not include the limit.
+    pub(crate) hash: u64,
     pub(crate) choice: Choice,
     pub(crate) rows: f64,
     pub(crate) others: Vec<Choice>,
@@ -66,20 +71,43 @@ impl PlannedAccess {
         }
     }
 
-    /// The route, which cursors store.
-    pub(crate) fn route(&self) -> Route {
-        let (kind, accesses): (_, Vec<&IndexAccess>) = match self {
-            Self::Scan { .. } => (RouteKind::Scan, Vec::new()),
-            Self::Index(access) => (RouteKind::Index, vec![access]),
-            Self::Intersection(all) => (RouteKind::Intersection, all.iter().collect()),
-            Self::Union(any) => (RouteKind::Union, any.iter().map(|(_, access)| access).collect()),
-        };
-        Route { kind, indexes: accesses.iter().map(|access| access.path.index.clone()).collect() }
+    pub(crate) fn indexes(&self) -> Vec<&IndexAccess> {
+        match self {
+            Self::Scan { .. } => Vec::new(),
+            Self::Index(access) => vec![access],
+            Self::Intersection(all) => all.iter().collect(),
+            Self::Union(any) => any.iter().map(|(_, access)| access).collect(),
+        }
+    }
+
+    /// The order in which the candidates come.
+    pub(crate) fn order(&self) -> IndexOrder {
+        match self {
+            Self::Index(access) => access.order,
+            _ => IndexOrder::default(),
+        }
     }
 
     /// Whether no record is read.
     pub(crate) fn is_covering(&self) -> bool {
         matches!(self, Self::Index(access) if access.is_covering)
+    }
+}
+
+impl Choice {
+    /// The route, which cursors store.
+    pub(crate) fn route(&self) -> Route {
+        let kind = match &self.access {
+            // The primary index has the positions of a scan.
+            PlannedAccess::Scan { .. }
+            | PlannedAccess::Index(IndexAccess { definition: None, .. }) => RouteKind::Scan,
+            PlannedAccess::Index(_) => RouteKind::Index,
+            PlannedAccess::Intersection(_) => RouteKind::Intersection,
+            PlannedAccess::Union(_) => RouteKind::Union,
+        };
+        let accesses = self.access.indexes().into_iter().filter(|_| kind != RouteKind::Scan);
+        let indexes = accesses.map(|access| access.path.index.clone()).collect();
+        Route { kind, indexes, is_extended: !self.sorts && self.access.order().is_extended }
     }
 }
 

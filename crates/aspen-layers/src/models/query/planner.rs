@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use aspen_core::{InvalidRequest, KeyRange};
 
-use super::matching::IndexMatch;
+use super::matching::{IndexMatch, as_list};
+use super::ordering::IndexOrder;
 use super::plan::{Choice, IndexAccess, Plan, PlannedAccess};
 use super::route::Route;
 use super::{IndexPath, ORDER_FIELDS_MAX, Predicate, Query, QueryError};
-use crate::index::{Codec, Collection, IndexDefinition, IndexState, PlannerStatistics, Reader};
+use crate::index::{
+    Codec, Collection, Column, IndexDefinition, IndexState, PlannerStatistics, Reader,
+};
 
 /// Costs relative to reading one entry in a scan: a record in a scan, a record looked up by its
 /// key, the start of a range, a sorted record. They are weights and not times: only the ranking of
@@ -30,7 +33,8 @@ const RECORDS_UNKNOWN: f64 = 1_000.0;
 
 /// A readable index that matches the query.
 struct UsableIndex {
-    definition: usize,
+    /// `None` for the primary index.
+    definition: Option<usize>,
     numbers: Vec<u32>,
     found: IndexMatch,
     /// The estimated number of entries in the ranges, over all partitions.
@@ -47,7 +51,7 @@ pub(crate) struct Planner<'a, C: Codec> {
     statistics: Arc<PlannerStatistics>,
     records: f64,
     unused: Vec<(String, String)>,
-    indexes: Vec<(usize, Vec<u32>)>,
+    indexes: Vec<(Option<usize>, Vec<u32>)>,
 }
 
 /// Plans a query: with the given route, or else at the lowest estimated cost.
@@ -59,11 +63,16 @@ pub(crate) async fn plan<C: Codec>(
     route: Option<&Route>,
 ) -> Result<Plan, QueryError> {
     InvalidRequest::check_limit("ORDER_FIELDS_MAX", ORDER_FIELDS_MAX, query.order.len())?;
-    let inner = &collection.inner;
-    let catalogs = inner.catalogs(reader).await?;
+    let Collection { inner, hints } = collection;
+    let catalogs = match &hints.catalogs {
+        Some(catalogs) => catalogs.clone(),
+        None => inner.catalogs(reader).await?.into(),
+    };
+    let is_allowed =
+        |index: &IndexDefinition<C>| hints.index.as_ref().is_none_or(|name| name == index.name());
     let (mut indexes, mut unused) = (Vec::new(), Vec::new());
     for (at, definition) in inner.indexes.iter().enumerate() {
-        if collection.named_index.as_ref().is_some_and(|name| name != definition.name()) {
+        if !is_allowed(definition) {
             continue;
         }
         let stored = catalogs.iter().map(|catalog| {
@@ -75,7 +84,7 @@ pub(crate) async fn plan<C: Codec>(
             })
         });
         match stored.collect::<Result<Vec<u32>, String>>() {
-            Ok(numbers) => indexes.push((at, numbers)),
+            Ok(numbers) => indexes.push((Some(at), numbers)),
             Err(state) => unused.push((definition.name().to_owned(), format!("it is {state}"))),
         }
     }
@@ -83,8 +92,13 @@ pub(crate) async fn plan<C: Codec>(
     let statistics = inner.planner_statistics(reader, partitions.collect()).await?;
     let counted: u64 = statistics.records.iter().sum();
     let records = if counted == 0 { RECORDS_UNKNOWN } else { counted as f64 };
-    let query = Query { filter: flattened(query.filter), ..query };
-    Planner { collection, query, select, route, statistics, records, unused, indexes }.plan()
+    if !inner.primary.columns.is_empty() && is_allowed(&inner.primary) {
+        indexes.push((None, vec![0; inner.keys.len()]));
+    }
+    let filter = flattened(query.filter);
+    let hash = seahash::hash(format!("{:?} {filter}", query.order).as_bytes());
+    let query = Query { filter, order: hints.order.clone().unwrap_or(query.order), ..query };
+    Planner { collection, query, select, route, statistics, records, unused, indexes }.plan(hash)
 }
 
 /// Flattens nested conjunctions.
@@ -101,20 +115,29 @@ fn flattened(predicate: Predicate) -> Predicate {
 }
 
 impl<C: Codec> Planner<'_, C> {
-    fn plan(mut self) -> Result<Plan, QueryError> {
-        let conjuncts = self.query.filter.conjuncts().to_vec();
+    fn plan(mut self, hash: u64) -> Result<Plan, QueryError> {
+        let hints = &self.collection.hints;
+        let mut conjuncts = self.query.filter.conjuncts().to_vec();
+        conjuncts.extend(self.query.filter.conjuncts().iter().filter_map(as_list));
+        conjuncts.extend(hints.implied.iter().cloned());
         let usable = self.usable(&conjuncts)?;
         let rows = self.rows(&usable);
-        let mut choices =
-            Vec::from_iter(self.collection.named_index.is_none().then(|| self.scan(rows)));
+        let mut choices = Vec::from_iter(hints.index.is_none().then(|| self.scan(rows)));
         choices.extend(usable.iter().filter_map(|index| self.index(index, rows)));
         choices.extend(self.intersection(&usable));
         choices.extend(self.union(&conjuncts)?);
-        if let Some(name) = self.collection.named_index.as_ref().filter(|_| choices.is_empty()) {
+        if let Some(name) = hints.index.as_ref().filter(|_| choices.is_empty()) {
             return Err(self.refusal(name).into());
         }
+        // The primary index is the same scan, without the records that cannot match.
+        let is_primary = |choice: &Choice| {
+            matches!(choice.access, PlannedAccess::Index(IndexAccess { definition: None, .. }))
+        };
+        if choices.iter().any(is_primary) {
+            choices.retain(|choice| !matches!(choice.access, PlannedAccess::Scan { .. }));
+        }
         if let Some(route) = self.route {
-            choices.retain(|choice| choice.access.route() == *route);
+            choices.retain(|choice| choice.route() == *route);
         }
         // At equal cost, prefer the one that uses more conditions.
         let conditions = |choice: &Choice| std::cmp::Reverse(choice.access.path().conditions());
@@ -127,7 +150,7 @@ impl<C: Codec> Planner<'_, C> {
         }
         let choice = choices.remove(0);
         let Self { query, unused, .. } = self;
-        Ok(Plan { query, choice, rows, others: choices, unused })
+        Ok(Plan { query, hash, choice, rows, others: choices, unused })
     }
 
     /// Explains why the named index, the only one that was considered, gave no plan.
@@ -146,7 +169,7 @@ impl<C: Codec> Planner<'_, C> {
         let mut unused = Vec::new();
         for (definition, numbers) in &self.indexes {
             let index = self.definition(*definition);
-            match IndexMatch::of(index, conjuncts)? {
+            match IndexMatch::of(index, &self.collection.inner.primary.columns, conjuncts)? {
                 Ok(found) => {
                     let entries = self.entries(*definition, numbers, &found);
                     let (definition, numbers) = (*definition, numbers.clone());
@@ -159,19 +182,19 @@ impl<C: Codec> Planner<'_, C> {
         Ok(usable)
     }
 
-    fn definition(&self, at: usize) -> &IndexDefinition<C> {
-        &self.collection.inner.indexes[at]
+    fn definition(&self, at: Option<usize>) -> &IndexDefinition<C> {
+        self.collection.inner.definition(at)
     }
 
     /// The estimated number of entries in the ranges.
-    fn entries(&self, definition: usize, numbers: &[u32], found: &IndexMatch) -> f64 {
+    fn entries(&self, definition: Option<usize>, numbers: &[u32], found: &IndexMatch) -> f64 {
         let parts = numbers.len() as f64;
         let of_partition = numbers.iter().enumerate().map(|(partition, number)| {
             let records = match self.statistics.records.get(partition) {
                 Some(0) | None => self.records / parts,
                 Some(records) => *records as f64,
             };
-            match self.statistics.indexes.get(&(partition, *number)) {
+            match definition.and(self.statistics.indexes.get(&(partition, *number))) {
                 Some(statistics) => {
                     let growth = match statistics.records {
                         0 => 1.0,
@@ -184,11 +207,19 @@ impl<C: Codec> Planner<'_, C> {
                 None => records * self.default_selectivity(definition, found),
             }
         });
-        of_partition.sum()
+        let (own, key) = (self.definition(definition).columns.len(), self.key_columns());
+        match definition.is_some() && !key.is_empty() && found.fixed == own + key.len() {
+            true => found.ranges.len() as f64,
+            false => of_partition.sum(),
+        }
+    }
+
+    fn key_columns(&self) -> &[Column] {
+        &self.collection.inner.primary.columns
     }
 
     /// The assumed fraction of entries in the ranges, for an index without statistics.
-    fn default_selectivity(&self, definition: usize, found: &IndexMatch) -> f64 {
+    fn default_selectivity(&self, definition: Option<usize>, found: &IndexMatch) -> f64 {
         let index = self.definition(definition);
         let one = 1.0 / self.records;
         if index.is_unique() && found.fixed == index.columns().len() {
@@ -229,48 +260,96 @@ impl<C: Codec> Planner<'_, C> {
 
     fn index(&self, index: &UsableIndex, rows: f64) -> Option<Choice> {
         let definition = self.definition(index.definition);
-        let direction = index.found.direction(definition.columns(), &self.query.order);
-        let sorts = direction.is_none();
-        let is_covering = self.is_covered(definition);
+        let order = self.order(index);
+        let sorts = order.fields < self.query.order.len();
+        let is_covering = index.definition.is_some() && self.is_covered(definition);
+        // A sort can stop at the limit if the entries follow its first fields.
+        let stops_early = order.fields > 0 && self.query.limit.is_some();
         // Reading a whole index and looking up each record is worse than a scan, unless the index
         // provides the order.
-        let gives_order = !self.query.order.is_empty() && !sorts;
+        let gives_order = stops_early || !self.query.order.is_empty() && !sorts;
         // A partial index matches the filter by what it leaves out.
         let is_named_partial =
-            self.collection.named_index.is_some() && definition.only != Predicate::Everything;
+            self.collection.hints.index.is_some() && definition.only != Predicate::Everything;
         if index.found.conditions.is_empty() && !is_covering && !gives_order && !is_named_partial {
             return None;
         }
-        let each = if is_covering { 1.0 } else { 1.0 + FETCH_COST };
+        let each = match index.definition {
+            None => RECORD_COST,
+            Some(_) if is_covering => 1.0,
+            Some(_) => 1.0 + FETCH_COST,
+        };
+        let fraction = match sorts && stops_early {
+            true => (self.fraction_read(rows, false) + self.tied_fraction(index, order)).min(1.0),
+            false => self.fraction_read(rows, sorts),
+        };
         let sorted = if sorts { rows * SORT_COST } else { 0.0 };
-        let read = index.entries * each * self.fraction_read(rows, sorts);
-        let cost = self.range_cost(index) + read + sorted;
-        let access = self.access(index, direction.unwrap_or(false), is_covering);
+        let cost = self.range_cost(index) + (index.entries * each + sorted) * fraction;
+        let access = self.access(index, order, is_covering);
         Some(Choice { access: PlannedAccess::Index(access), sorts, cost })
     }
 
-    fn range_cost(&self, index: &UsableIndex) -> f64 {
-        RANGE_COST * (index.found.ranges.len() * index.numbers.len()) as f64
+    /// The part of the query's order that an index provides.
+    fn order(&self, index: &UsableIndex) -> IndexOrder {
+        let own = index.definition.map_or(&[][..], |at| self.definition(Some(at)).columns());
+        let columns = [own, self.key_columns()].concat();
+        let order = IndexOrder::best(&index.found, &columns, own.len(), &self.query.order);
+        let is_complete = order.fields == self.query.order.len();
+        // The cursor's position is then a sort key.
+        let must_sort = order.is_extended && self.route.is_some_and(|route| !route.is_extended);
+        match is_complete {
+            true if must_sort => IndexOrder::default(),
+            false if self.query.limit.is_none() => IndexOrder::default(),
+            _ => order,
+        }
     }
 
-    fn access(&self, index: &UsableIndex, is_reverse: bool, is_covering: bool) -> IndexAccess {
+    /// The estimated fraction of the entries in the ranges that are equal in the ordered columns.
+    fn tied_fraction(&self, index: &UsableIndex, order: IndexOrder) -> f64 {
+        let skipped = order.merged_after.max(index.found.single);
+        let columns = self.definition(index.definition).columns();
+        let is_ordered = |column: &&Column| {
+            self.query.order[..order.fields].iter().any(|field| field.path == column.path)
+        };
+        let last = skipped + columns.iter().skip(skipped).take_while(is_ordered).count();
+        if last == skipped {
+            return 1.0;
+        }
+        let statistics = index.definition.and(self.statistics.indexes.get(&(0, index.numbers[0])));
+        let values = statistics.and_then(|statistics| statistics.distinct.get(last - 1));
+        values.map_or(EQUALITY_SELECTIVITY, |values| {
+            self.records / (*values).max(1) as f64 / index.entries.max(1.0)
+        })
+    }
+
+    fn range_cost(&self, index: &UsableIndex) -> f64 {
+        let IndexMatch { ranges, fixed, .. } = &index.found;
+        // Whole keys are looked up together, each in its own partition.
+        match index.definition.is_none() && *fixed == self.key_columns().len() {
+            true => ranges.len() as f64,
+            false => RANGE_COST * (ranges.len() * index.numbers.len()) as f64,
+        }
+    }
+
+    fn access(&self, index: &UsableIndex, order: IndexOrder, is_covering: bool) -> IndexAccess {
         let definition = self.definition(index.definition);
         let IndexMatch { ranges, conditions, fixed, .. } = &index.found;
-        let is_one = ranges.len() <= 1 && *fixed == definition.columns().len();
+        let is_one = ranges.len() <= 1 && *fixed >= definition.columns().len();
         let path = IndexPath {
             index: definition.name().to_owned(),
             conditions: conditions.iter().map(ToString::to_string).collect(),
             ranges: ranges.len(),
-            is_covering,
-            is_reverse,
+            is_covering: is_covering || index.definition.is_none(),
+            is_reverse: order.is_reverse,
             entries: index.entries,
         };
         IndexAccess {
             definition: index.definition,
             numbers: index.numbers.clone(),
             ranges: ranges.clone(),
-            is_reverse,
+            order,
             is_covering,
+            is_lookup: index.definition.is_none() && *fixed == definition.columns().len(),
             has_several: definition.is_multi_valued() && !is_one,
             path,
         }
@@ -298,7 +377,10 @@ impl<C: Codec> Planner<'_, C> {
         let sorts = !self.query.order.is_empty();
         let sorted = if sorts { found * SORT_COST } else { 0.0 };
         let cost = read + found * FETCH_COST + sorted;
-        let all = by_key.into_iter().map(|index| self.access(index, false, false)).collect();
+        let all = by_key
+            .into_iter()
+            .map(|index| self.access(index, IndexOrder::default(), false))
+            .collect();
         Some(Choice { access: PlannedAccess::Intersection(all), sorts, cost })
     }
 
@@ -354,7 +436,7 @@ impl<C: Codec> Planner<'_, C> {
             let Some(best) = usable.first() else { return Ok(None) };
             cost += self.range_cost(best) + best.entries * (1.0 + FETCH_COST);
             found += best.entries;
-            any.push((alternative, self.access(best, false, false)));
+            any.push((alternative, self.access(best, IndexOrder::default(), false)));
         }
         // A position names the alternative by one byte.
         if any.len() > usize::from(u8::MAX) {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{Interval, Test};
 use crate::index::IndexError;
-use crate::tuple::{self, Element, Packer};
+use crate::tuple::{self, Element, Packer, UnpackElement, Unpacker};
 
 /// Sorts after everything that can follow the elements of a packed tuple.
 const END: u8 = 0xff;
@@ -82,6 +82,18 @@ fn starting_with(before: &[u8], start: &str) -> Result<KeyRange, IndexError> {
     // Without the zero byte that ends the string.
     bytes.pop();
     Ok(KeyRange::prefix(bytes))
+}
+
+/// The first elements of a packed tuple, or all of them if it has fewer.
+pub(crate) fn leading(packed: &Bytes, count: usize) -> Bytes {
+    let (mut unpacker, mut end) = (Unpacker::new(packed, 0), 0);
+    for _ in 0..count {
+        if Element::unpack_element(&mut unpacker).is_err() {
+            break;
+        }
+        end = unpacker.offset();
+    }
+    packed.slice(..end)
 }
 
 /// The range with a prefix in front of its keys.

@@ -20,7 +20,13 @@ pub(crate) struct Route {
     pub(crate) kind: RouteKind,
     /// The names of the indexes, in the order in which they are used.
     pub(crate) indexes: Vec<String>,
+    /// See [`super::ordering::IndexOrder::is_extended`]. 0.1.4 refuses such a cursor, whose
+    /// position it would take for a sort key.
+    pub(crate) is_extended: bool,
 }
+
+/// The flag in the stored kind of an extended route.
+const EXTENDED: u8 = 0x10;
 
 impl Route {
     /// The position of an index in the route.
@@ -29,12 +35,14 @@ impl Route {
     }
 
     pub(crate) fn encode(&self) -> (u8, Tuple) {
-        (self.kind as u8, self.indexes.iter().map(|name| Element::from(name.as_str())).collect())
+        let kind = self.kind as u8 | if self.is_extended { EXTENDED } else { 0 };
+        (kind, self.indexes.iter().map(|name| Element::from(name.as_str())).collect())
     }
 
     /// Decodes what [`Route::encode`] made; `None` if it is damaged.
     pub(crate) fn decode(kind: u8, indexes: Tuple) -> Option<Self> {
-        let kind = match kind {
+        let is_extended = kind & EXTENDED != 0;
+        let kind = match kind & !EXTENDED {
             0 => RouteKind::Scan,
             1 => RouteKind::Index,
             2 => RouteKind::Intersection,
@@ -45,6 +53,6 @@ impl Route {
             Element::String(name) => Some(name),
             _ => None,
         });
-        Some(Self { kind, indexes: names.collect::<Option<_>>()? })
+        Some(Self { kind, indexes: names.collect::<Option<_>>()?, is_extended })
     }
 }

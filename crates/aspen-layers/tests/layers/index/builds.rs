@@ -353,3 +353,32 @@ async fn statistics_are_exact_when_they_are_collected() {
     // The count of records is an estimate: one write in 64 updates it.
     assert!((192..=448).contains(&known[0].records), "{}", known[0].records);
 }
+
+/// A regression test: a build read on to the end of the collection, wherever inserts had moved it.
+#[tokio::test]
+async fn a_build_ends_while_records_are_appended() {
+    for database in databases() {
+        fill(&database, &plain(&database, Placement::Global).await, 0..50).await;
+        let people = open(&database, Placement::Global).await;
+        let (mut build, mut next) = (people.index_build("by_age").records_max(10), 50);
+        while build.step().await.unwrap() {
+            fill(&database, &people, next..next + 20).await;
+            next += 20;
+            assert!(next < 400, "the build follows the inserts");
+        }
+        assert_eq!(people.check("by_age").await.unwrap().entries, u64::from(next));
+    }
+}
+
+#[tokio::test]
+async fn a_build_covers_records_that_were_appended_while_the_index_was_disabled() {
+    let (_, database) = store();
+    fill(&database, &plain(&database, Placement::default()).await, 0..50).await;
+    let people = open(&database, Placement::default()).await;
+    let mut build = people.index_build("by_age").records_max(10);
+    assert!(build.step().await.unwrap());
+    people.disable("by_age").await.unwrap();
+    fill(&database, &people, 50..80).await;
+    while build.step().await.unwrap() {}
+    assert_eq!(people.check("by_age").await.unwrap().entries, 80);
+}

@@ -85,7 +85,8 @@ async fn an_order_comes_from_an_index_or_is_sorted() {
         (one_city().descending("city").ascending("age"), false),
         (one_city().ascending("name"), true),
         (Query::new(field("city").is_in(["city 1", "city 2"])).ascending("city"), false),
-        (Query::new(field("city").is_in(["city 1", "city 2"])).ascending("age"), true),
+        (Query::new(field("city").is_in(["city 1", "city 2"])).ascending("age"), false),
+        (Query::new(field("city").within("city 1".."city 2")).ascending("age"), true),
     ] {
         let explained = people.explain(&snapshot, query.clone()).await.unwrap();
         let is_sort = matches!(explained.order, OrderSource::Sort { .. });

@@ -1,0 +1,109 @@
+//! Prepares a collection's records for one query.
+
+use aspen_core::runtime::boxed;
+
+use super::codec::DocumentCodec;
+use super::field::ID_PATH;
+use super::{Collection, DocumentError};
+use crate::index::{self, Intent, Reader};
+use crate::models::document_layout::integer_of;
+use crate::models::field_list::FieldList;
+use crate::query::{Order, Predicate, Query, QueryError, QueryHints, Test, field};
+use crate::tuple::Element;
+
+/// The field that many documents repeat their id in.
+const ID_FIELD: &str = "id";
+
+impl Collection {
+    /// Returns the records with the indexes of the state that `reader` reads.
+    #[boxed]
+    pub(super) async fn queried(
+        &self,
+        reader: &Reader,
+        query: &Query,
+    ) -> Result<index::Collection<DocumentCodec>, DocumentError> {
+        let mut opened = self.opened();
+        let mut catalogs = opened.records.inner.catalogs(reader).await.map_err(QueryError::from)?;
+        let indexes = &opened.metadata.options.indexes;
+        let is_unknown =
+            |name: &String| name != ID_PATH && indexes.iter().all(|index| index.name != *name);
+        // Another client may have added an index.
+        if catalogs.iter().any(|catalog| catalog.generation > opened.metadata.generation)
+            || self.named_index.as_ref().is_some_and(is_unknown)
+        {
+            match self.refresh_for(Intent::Read).await {
+                // An earlier state is still readable.
+                Err(DocumentError::NoCollection { .. }) => {}
+                newest => opened = newest?,
+            }
+            catalogs = opened.records.inner.catalogs(reader).await.map_err(QueryError::from)?;
+        }
+        let mut hints = QueryHints {
+            index: self.named_index.clone(),
+            name: self.name.clone(),
+            catalogs: Some(catalogs.into()),
+            ..QueryHints::default()
+        };
+        if !opened.fields.has_unrelated_ids() {
+            self.hint_ids(reader, query, &mut hints).await?;
+        }
+        Ok(index::Collection { inner: opened.records.inner.clone(), hints })
+    }
+
+    /// Lets the id stand for the field `id`, if the field list shows that they have never differed.
+    async fn hint_ids(
+        &self,
+        reader: &Reader,
+        query: &Query,
+        hints: &mut QueryHints,
+    ) -> Result<(), DocumentError> {
+        let mut tests = Vec::new();
+        id_tests(&query.filter, &mut tests);
+        let is_id = |order: &Order| self.fills_id_field && order.path == ID_FIELD;
+        if tests.is_empty() && !query.order.iter().any(is_id) {
+            return Ok(());
+        }
+        // In a transaction, this read conflicts with the first document whose field differs.
+        let stored = reader.get_many(&[FieldList::key(self.subspace())?]).await;
+        let stored = stored.map_err(QueryError::from)?.pop().flatten();
+        let Some(list) = stored.and_then(FieldList::decode) else { return Ok(()) };
+        hints.implied = tests.into_iter().filter_map(|test| implied(test, &list)).collect();
+        if !list.differs_from_id && !list.names().is_empty() {
+            let by_id = |order: &Order| match is_id(order) {
+                true => Order { path: ID_PATH.to_owned(), ..*order },
+                false => order.clone(),
+            };
+            hints.order = Some(query.order.iter().map(by_id).collect());
+        }
+        Ok(())
+    }
+}
+
+/// Collects the tests of the field `id` that must hold, and that a document without it fails.
+fn id_tests<'a>(predicate: &'a Predicate, tests: &mut Vec<&'a Test>) {
+    match predicate {
+        Predicate::Field { path, test } if path == ID_FIELD && !test.passes(&Element::Null) => {
+            tests.push(test);
+        }
+        Predicate::And(all) => all.iter().for_each(|part| id_tests(part, tests)),
+        _ => {}
+    }
+}
+
+/// Returns the condition on the id that follows from a test of the field.
+fn implied(test: &Test, list: &FieldList) -> Option<Predicate> {
+    // Clients before 0.1.3 leave the list empty.
+    if list.names().is_empty() {
+        return None;
+    }
+    if !list.differs_from_id {
+        return Some(Predicate::Field { path: ID_PATH.to_owned(), test: test.clone() });
+    }
+    let Test::In(values) = test else { return None };
+    let ids = values.iter().filter_map(|value| match value {
+        Element::String(text) => Some(text.clone()),
+        Element::Tuple(number) => integer_of(number).map(|integer| integer.to_string()),
+        _ => None,
+    });
+    (!list.differs_from_integer_id).then(|| field(ID_PATH).is_in(ids))
+}
