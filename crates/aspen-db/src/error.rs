@@ -116,6 +116,11 @@ impl fmt::Display for Error {
         if matches!(self.conflict(), Some(crate::Conflict::TransactionExpired { .. })) {
             f.write_str(" (`with_timeouts` allows longer attempts)")?;
         }
+        if let Some(aspen_core::SqlError::TimedOut { limit_ms }) = self.downcast_ref()
+            && *limit_ms < aspen_core::SQL_TIMEOUT_MS_MAX
+        {
+            f.write_str(" (a longer `attempt` in `with_timeouts` allows up to 30 seconds)")?;
+        }
         if self.is_expired_snapshot() {
             f.write_str(" (the snapshot has expired; start again with a new one)")?;
         }

@@ -124,7 +124,8 @@ impl Aspen {
     }
 
     /// Returns a handle with other limits for transactions. An `attempt` may take 5 seconds by
-    /// default, and a `transaction` is retried for 30 seconds.
+    /// default, and a `transaction` is retried for 30 seconds. A longer `attempt` also applies to
+    /// SQL queries, up to 30 seconds.
     ///
     /// # Errors
     /// If `attempt` is zero, or exceeds 5 minutes or `transaction`.

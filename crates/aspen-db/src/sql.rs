@@ -78,7 +78,8 @@ impl Aspen {
     ///
     /// # Errors
     /// If the query is invalid, takes more than 5 seconds, or returns more than 10,000 rows or
-    /// 4 MiB. [`Aspen::sql_pages`] allows more time, and results of any length.
+    /// 4 MiB. A longer `attempt` in [`Aspen::with_timeouts`] allows up to 30 seconds, and
+    /// [`Aspen::sql_pages`] returns results of any length.
     pub async fn sql(&self, query: impl Into<String>) -> Result<Rows> {
         self.sql_with(query, ()).await
     }
@@ -125,7 +126,9 @@ impl Aspen {
     }
 
     fn statement(&self, query: String, parameters: SqlParameters) -> SqlStatement {
-        let request = SqlRequest { rows_max: SQL_ROWS_MAX, ..SqlRequest::new(query) };
+        let mut request = SqlRequest { rows_max: SQL_ROWS_MAX, ..SqlRequest::new(query) };
+        let attempt_ms = self.database().options().age_ms_max;
+        request.timeout_ms = attempt_ms.max(request.timeout_ms).min(SQL_TIMEOUT_MS_MAX);
         SqlStatement::new(request, self.layers.namespace.join([]), parameters)
     }
 

@@ -135,6 +135,12 @@ impl Collection {
         Ok(Self(view.attach(View { documents, reader: view.reader.clone() })))
     }
 
+    fn filling_id_field(&self) -> Result<Self> {
+        let view = self.0.get()?;
+        let documents = view.documents.filling_id_field();
+        Ok(Self(view.attach(View { documents, reader: view.reader.clone() })))
+    }
+
     fn generate_id(&self) -> Result<String> {
         self.0.with(|_| Ok(DocumentId::generate().to_string()))
     }
@@ -210,13 +216,22 @@ impl Collection {
         Ok(Cursor::new(owner, found, |document| document.0.text().len()).spawning())
     }
 
-    fn find_page(&self, query: QueryArgument, size: i64, cursor: Option<Data>) -> Result<Call> {
+    fn find_page(
+        &self,
+        query: QueryArgument,
+        size: i64,
+        cursor: Option<Data>,
+        is_live: bool,
+    ) -> Result<Call> {
         let size = to_count("size", size)?;
         let cursor =
             cursor.as_ref().map(Data::as_ref).map(document::Cursor::from_bytes).transpose()?;
+        let as_asked = move |cursor: document::Cursor| if is_live { cursor.live() } else { cursor };
+        let cursor = cursor.map(as_asked);
         let call = self.0.call(|view| async move {
             let page = view.documents.find_page(query.0, size, cursor.as_ref()).await?;
-            let next = page.cursor.as_ref().map(document::Cursor::to_bytes).transpose()?;
+            let next =
+                page.cursor.map(as_asked).as_ref().map(document::Cursor::to_bytes).transpose()?;
             Ok((page.documents.into_iter().map(Document).collect::<Vec<_>>(), next.map(Data)))
         });
         call?.spawned()

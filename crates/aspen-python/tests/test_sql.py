@@ -4,7 +4,7 @@ from datetime import datetime, timezone
 
 import pytest
 
-from aspen_db import InvalidError, SqlWarning, aio, dbapi
+from aspen_db import Error, InvalidError, SqlWarning, aio, dbapi
 
 COUNT_TO = "WITH c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c WHERE n < ?) SELECT n FROM c"
 
@@ -64,3 +64,19 @@ def test_pandas_reads_frames_and_chunks(db):
     assert frame.to_dict("records") == [{"key": 1, "zip": "01", "price": 2.5}]
     chunks = pandas.read_sql(COUNT_TO, connection, params=[10_005], chunksize=6_000)
     assert [chunk["n"].iloc[-1] for chunk in chunks] == [6_000, 10_005]
+
+
+def test_a_longer_attempt_applies_to_queries(db):
+    endless = COUNT_TO.replace("WHERE n < ?", "").replace("SELECT n FROM c", "SELECT max(n) FROM c")
+    with pytest.raises(Error, match=r"after 5100 ms.*with_timeouts"):
+        db.with_timeouts(attempt=5.1).sql(endless)
+
+
+def test_a_live_cursor_sees_later_writes(db):
+    notes = db.collection("notes", id_field="id")
+    notes.insert_many([{"id": name} for name in "bcd"])
+    page = notes.find_page(order_by="-id", size=2, live=True)
+    assert "index @id" in notes.explain(order_by="-id", limit=2)
+    notes.insert_many([{"id": "a"}, {"id": "e"}])
+    rest = notes.find_page(order_by="-id", after=page.cursor)
+    assert [note["id"] for note in [*page, *rest]] == ["d", "c", "b", "a"]

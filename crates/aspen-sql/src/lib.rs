@@ -17,6 +17,8 @@ mod views;
 #[doc(hidden)]
 mod vtab;
 
+#[doc(hidden)]
+pub use sharded::QueryAccess;
 pub use sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 
 /// Lets `aspen-storage` run queries on its own SQLite connections, under the same rules.

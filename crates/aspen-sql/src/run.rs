@@ -188,7 +188,11 @@ fn bound_values<'a>(
     (1..=wanted).map(value).collect()
 }
 
-fn bind(statement: &mut Statement<'_>, number: usize, value: &SqlValue) -> rusqlite::Result<()> {
+pub(super) fn bind(
+    statement: &mut Statement<'_>,
+    number: usize,
+    value: &SqlValue,
+) -> rusqlite::Result<()> {
     match value {
         SqlValue::Null => statement.raw_bind_parameter(number, rusqlite::types::Null),
         SqlValue::Integer(integer) => statement.raw_bind_parameter(number, integer),

@@ -9,6 +9,7 @@
 mod cache;
 mod cursor;
 mod history;
+mod minimum;
 mod named;
 mod one_shard;
 mod pages;
@@ -40,6 +41,8 @@ pub use self::one_shard::ShardState;
 use self::pushdown::Pushdown;
 use self::session::{Failure, QuerySession, Scope};
 use self::shard_name::ShardName;
+#[doc(hidden)]
+pub use self::statement::QueryAccess;
 use self::streaming::PausedQueries;
 use super::errors::store_error;
 use super::permits::QueryPermits;

@@ -31,9 +31,9 @@ pub mod state;
 mod sync_mark;
 
 #[doc(no_inline)]
-#[doc(hidden)]
-pub use aspen_sql::local::count_query_memory;
 pub use aspen_sql::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
+#[doc(hidden)]
+pub use aspen_sql::{QueryAccess, local::count_query_memory};
 pub use early_writeback::start_writeback;
 pub use log::{
     GroupLog, LogCheck, LogDisk, LogError, LogMetrics, LogOptions, LogRecord, LogState,

@@ -35,7 +35,7 @@ impl<T: DocumentType + 'static> Collection<T> {
     /// Returns the first `size` matching documents, or those after a cursor of the same query.
     ///
     /// All pages show the state of the first one. A cursor works in any process for as long as
-    /// history is kept, five minutes by default.
+    /// history is kept, five minutes by default. [`Cursor::live`] makes one that does not expire.
     pub async fn find_page(
         &self,
         query: impl Into<Query>,
@@ -65,9 +65,19 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
     pub async fn count(&self, query: impl Into<Query>) -> Result<u64> {
         Ok(self.documents.collection().count(self.tx.raw(), query).await?)
     }
+
+    /// Describes how [`TransactionCollection::find`] would run a query.
+    pub async fn explain(&self, query: impl Into<Query>) -> Result<Explanation> {
+        Ok(self.documents.collection().explain(self.tx.raw(), query).await?)
+    }
 }
 
 impl<T: DocumentType + 'static> SnapshotCollection<T> {
+    /// Describes how [`SnapshotCollection::find`] would run a query.
+    pub async fn explain(&self, query: impl Into<Query>) -> Result<Explanation> {
+        Ok(self.documents.collection().explain(self.snapshot.if_open()?, query).await?)
+    }
+
     /// Returns the first document that matches, or `None`.
     pub async fn find_one(&self, query: impl Into<Query>) -> Result<Option<T>> {
         self.find(query.into().limit(1)).try_next().await

@@ -2,6 +2,7 @@
 
 mod indexes;
 mod names;
+mod orders;
 mod statements;
 
 use aspen_db::raw::layers::document::{Collection, CollectionOptions, Collections, DocumentId};

@@ -9,11 +9,13 @@ use super::layer_table::{ReadRange, unreadable};
 use crate::Namespace;
 use crate::directory::DirectoryLayer;
 use crate::index::{
-    COLLECTION_RECORD_BYTES_MAX, Catalog, FirstPart, IndexEntry, IndexState, Keys, partition_of,
+    COLLECTION_RECORD_BYTES_MAX, Catalog, FirstPart, IndexEntry, IndexState, Keys, decode_count,
+    partition_of,
 };
 use crate::models::document_layout::{FORMAT, LAYER, metadata_key, placement};
 use crate::models::field_list::FieldList;
 use crate::subspace::Subspace;
+use crate::tuple::Element;
 
 /// An index that has exactly one entry for every document in the query's snapshot.
 pub(super) struct CompleteIndex {
@@ -22,7 +24,8 @@ pub(super) struct CompleteIndex {
     pub(super) columns: Vec<usize>,
     /// Its entries in each partition.
     pub(super) entries: Vec<Subspace>,
-    field_count: usize,
+    pub(super) field_count: usize,
+    pub(super) is_unique: bool,
 }
 
 pub(super) struct StoredDocuments {
@@ -101,6 +104,7 @@ impl StoredDocuments {
                 columns,
                 entries: Vec::new(),
                 field_count,
+                is_unique: index["unique"] == true,
             })
         };
         let defined = self.metadata["indexes"].as_array().into_iter().flatten();
@@ -122,12 +126,33 @@ impl StoredDocuments {
         Ok(indexes)
     }
 
-    /// Returns the key of the document that an index entry refers to.
-    pub(super) fn indexed_key(&self, index: &CompleteIndex, entry: &KeyValue) -> Option<Key> {
+    /// Describes the documents themselves as an index without fields.
+    pub(super) fn primary_index(&self) -> CompleteIndex {
+        let entries = self.partitions.iter().map(|keys| keys.records.clone()).collect();
+        let name = "@id".to_owned();
+        CompleteIndex { name, columns: Vec::new(), entries, field_count: 0, is_unique: false }
+    }
+
+    /// Returns the key of the document that an index entry refers to, and the values of the
+    /// entry's fields followed by the id.
+    pub(super) fn decode_entry(
+        &self,
+        index: &CompleteIndex,
+        entry: &KeyValue,
+    ) -> Option<(Key, Vec<Element>)> {
         let entries = index.entries.iter().find(|entries| entries.contains(&entry.key))?;
-        let decoded =
-            IndexEntry::<(String,)>::decode(entries, index.field_count, &entry.key, &entry.value);
-        self.key(&decoded.ok()?.key.0)
+        let value = if index.field_count == 0 { &Value::default() } else { &entry.value };
+        let IndexEntry::<(String,)> { mut columns, key: (id,), .. } =
+            IndexEntry::decode(entries, index.field_count, &entry.key, value).ok()?;
+        let key = self.key(&id)?;
+        columns.push(id.into());
+        Some((key, columns))
+    }
+
+    /// Returns the sampled count of documents, which is 0 if there are few.
+    pub(super) fn estimated_count(&self, read: ReadRange<'_>) -> Result<u64, SqlError> {
+        let keys = self.partitions.iter().filter_map(|keys| keys.count().ok());
+        keys.map(|key| Ok(decode_count(get(&key, read)?.as_ref()))).sum()
     }
 
     pub(super) fn ranges(&self) -> Vec<KeyRange> {

@@ -8,8 +8,8 @@ use std::ops::Range;
 
 use aspen_core::{KEY_BYTES_MAX, KeyRange, SqlValue};
 
-use crate::models::document_layout::{float_tuple, integer_tuple};
-use crate::subspace::Subspace;
+use super::documents::CompleteIndex;
+use crate::models::document_layout::{float_tuple, integer_of, integer_tuple};
 use crate::tuple::{self, Element};
 
 pub(super) type ValueRange = (Bound<SqlValue>, Bound<SqlValue>);
@@ -32,18 +32,25 @@ struct PackedValues {
 }
 
 /// Returns the ranges of entries whose leading columns may be within `values`, in each partition.
+/// The column after the index's fields is the id.
 pub(super) fn key_ranges(
-    partitions: &[Subspace],
+    index: &CompleteIndex,
     values: &[Vec<ValueRange>],
 ) -> Option<Vec<KeyRange>> {
     let join = |prefix: &[u8], rest: &[u8]| {
         (prefix.len() + rest.len() < KEY_BYTES_MAX).then(|| [prefix, rest].concat())
     };
-    let mut prefixes: Vec<_> = partitions.iter().map(|entries| entries.prefix().to_vec()).collect();
+    let mut prefixes: Vec<_> =
+        index.entries.iter().map(|entries| entries.prefix().to_vec()).collect();
     let mut ranges = Vec::new();
-    for column in values {
+    for (place, column) in values.iter().enumerate() {
         let mut packed = PackedValues::default();
-        column.iter().try_for_each(|range| packed.add(range))?;
+        match place < index.field_count {
+            true => column.iter().try_for_each(|range| packed.add(range))?,
+            // The key of a unique entry has no id.
+            false if index.is_unique => break,
+            false => column.iter().try_for_each(|range| packed.add_ids(range))?,
+        }
         let count = prefixes.len() * (packed.points.len() + packed.ranges.len());
         if ranges.len() + count > SQL_INDEX_RANGES_MAX {
             return None;
@@ -66,7 +73,23 @@ pub(super) fn key_ranges(
 }
 
 impl PackedValues {
+    /// SQLite converts a number to text before it compares an id, so only text is a bound.
+    fn add_ids(&mut self, (low, high): &ValueRange) -> Option<()> {
+        let text = |bound: &Bound<SqlValue>| match bound {
+            Included(SqlValue::Text(_)) | Excluded(SqlValue::Text(_)) => bound.clone(),
+            _ => Unbounded,
+        };
+        let range = region(STRING_CODE, &(text(low), text(high)))?;
+        self.ranges
+            .extend((!range.is_empty() && *low != Included(SqlValue::Null)).then_some(range));
+        Some(())
+    }
+
     fn add(&mut self, range: &ValueRange) -> Option<()> {
+        if *range == (Included(SqlValue::Null), Included(SqlValue::Null)) {
+            self.points.push(pack(Element::Null)?);
+            return Some(());
+        }
         let (numbers, strings) = (region(NUMBER_CODE, range)?, region(STRING_CODE, range)?);
         for truth in [false, true] {
             if numbers.contains(&pack_value(&SqlValue::Integer(truth.into()))?) {
@@ -112,6 +135,23 @@ fn region(code: u8, (low, high): &ValueRange) -> Option<Range<Vec<u8>>> {
         Excluded(value) => edge(value, &[])?,
     };
     Some(start..end)
+}
+
+/// Returns the SQL value of an indexed one. An index does not hold that of an array or object.
+pub(super) fn sql_value(indexed: Element) -> Option<SqlValue> {
+    Some(match indexed {
+        Element::Null => SqlValue::Null,
+        Element::Bool(truth) => SqlValue::Integer(truth.into()),
+        Element::String(text) => SqlValue::Text(text),
+        Element::Tuple(number) => match (integer_of(&number), number.elements()) {
+            (Some(integer), _) => {
+                i64::try_from(integer).map_or(SqlValue::Real(integer as f64), SqlValue::Integer)
+            }
+            (None, [Element::Double(real)]) => SqlValue::Real(*real),
+            _ => return None,
+        },
+        _ => return None,
+    })
 }
 
 fn pack_value(value: &SqlValue) -> Option<Vec<u8>> {

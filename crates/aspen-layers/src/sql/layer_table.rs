@@ -1,6 +1,7 @@
 //! The columns and rows of a collection or typed table.
 
 mod clashes;
+mod indexes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -10,7 +11,6 @@ use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 use self::clashes::NameClashes;
 use super::documents::{CompleteIndex, StoredDocuments};
 use super::entries::{key_from_sql, key_to_sql};
-use super::index_ranges::{ValueRange, key_ranges};
 use super::json::{field_names, fields, to_sql};
 use crate::Namespace;
 use crate::models::field_list::{FieldList, integer_id, is_column_name};
@@ -30,6 +30,7 @@ pub struct LayerTable {
     /// The position of each column, by its name in lower case.
     positions: BTreeMap<String, usize>,
     is_sampled: bool,
+    /// For a collection, the last is the primary index.
     indexes: Vec<CompleteIndex>,
     clashes: NameClashes,
 }
@@ -90,7 +91,10 @@ impl LayerTable {
             (is_named && is_exact && columns[position].1 == ColumnSource::Field).then_some(position)
         };
         let indexes = match &rows {
-            RowSource::Documents(documents) => documents.indexes(indexed_column, read)?,
+            RowSource::Documents(documents) => {
+                let stored = documents.indexes(indexed_column, read)?;
+                stored.into_iter().chain([documents.primary_index()]).collect()
+            }
             RowSource::Entries(..) => Vec::new(),
         };
         let clashes = NameClashes::new(namespace, name, &columns, names, read)?;
@@ -102,23 +106,6 @@ impl LayerTable {
     /// Returns whether the columns come from the first rows, so that others may have more fields.
     pub fn is_sampled(&self) -> bool {
         self.is_sampled
-    }
-
-    /// Returns the name and the leading columns of each index that the query can use.
-    pub fn indexes(&self) -> Vec<(String, Vec<usize>)> {
-        self.indexes.iter().map(|index| (index.name.clone(), index.columns.clone())).collect()
-    }
-
-    /// Returns ranges of an index that include the entry of every row whose leading columns are
-    /// each within one of their `values`, or `None` if the index cannot find them.
-    pub fn index_ranges(&self, index: usize, values: &[Vec<ValueRange>]) -> Option<Vec<KeyRange>> {
-        key_ranges(&self.indexes.get(index)?.entries, values)
-    }
-
-    /// Returns the key of the row that an entry of an index refers to, unless it is malformed.
-    pub fn indexed_key(&self, index: usize, entry: &KeyValue) -> Option<Key> {
-        let RowSource::Documents(documents) = &self.rows else { return None };
-        documents.indexed_key(self.indexes.get(index)?, entry)
     }
 
     /// Returns each column's name, and its type in a virtual table's declaration.

@@ -48,6 +48,7 @@ class DocumentCodec(Generic[T]):
     def __init__(self, model: Any, id_field: str | None) -> None:
         self.model = model
         self._id_field = id_field or id_field_of(model)
+        self.fills_id = self._id_field == "id"
 
     def decode(self, document: Document) -> T:
         found: Any = document

@@ -2,13 +2,18 @@
 //!
 //! SQLite reports the names that it cannot resolve, so no SQL is parsed here.
 
+mod conditions;
 mod cursor;
 mod index_search;
 mod join_index;
 mod keyed_rows;
+mod merged_entries;
 mod open_table;
+mod order;
+mod ordered_search;
 mod plan;
 mod resolve;
+mod sorted_rows;
 mod table;
 mod warnings;
 
@@ -102,6 +107,31 @@ pub trait NamedTable: Send + Sync {
     /// Returns the key of the row that an entry of an index refers to, unless it is malformed.
     fn indexed_key(&self, _index: usize, _entry: &KeyValue) -> Option<Key> {
         None
+    }
+
+    /// Returns the columns that hold the id as text. If there are any, indexes have the first of
+    /// them as a column, the last index is the table itself, and each range of an index is in the
+    /// order of [`NamedTable::indexed_value`].
+    #[doc(hidden)]
+    fn text_id_columns(&self) -> Vec<usize> {
+        Vec::new()
+    }
+
+    /// Returns the key of an entry's row, and its value in one of the index's columns, if known.
+    #[doc(hidden)]
+    fn indexed_value(
+        &self,
+        _index: usize,
+        _place: usize,
+        _entry: &KeyValue,
+    ) -> Option<(Key, SqlValue)> {
+        None
+    }
+
+    /// Returns about how many rows there are, or 0 if that is unknown.
+    #[doc(hidden)]
+    fn estimated_rows(&self, _read: ReadSnapshot<'_>) -> Result<u64, SqlError> {
+        Ok(0)
     }
 }
 

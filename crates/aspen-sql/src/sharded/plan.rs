@@ -1,11 +1,13 @@
 //! The tables, and the plan by which a query reads one: its conditions, order and columns.
 
 use std::ffi::{CStr, CString, c_int};
+use std::sync::atomic::Ordering;
 
 use aspen_core::{Projection, ScanOrder};
 use rusqlite::types::ValueRef;
 
 use super::pushdown::Pushdown;
+use super::session::QuerySession;
 use crate::vtab::{ConstraintOperator, IndexInfo};
 
 /// A virtual table.
@@ -185,9 +187,10 @@ impl TablePlan {
 pub(super) fn choose(
     table: Table,
     info: &mut IndexInfo<'_>,
-    pushdown: Pushdown,
+    session: &QuerySession,
     uses_columns: bool,
 ) -> rusqlite::Result<()> {
+    let pushdown = session.pushdown;
     let conditions = usable(table, info, pushdown);
     for (argument, (place, _)) in (1..).zip(&conditions) {
         info.pass(*place, argument, false);
@@ -196,6 +199,10 @@ pub(super) fn choose(
     let order = order(table, info);
     if order.is_some() {
         info.set_ordered();
+    }
+    let is_on_key = |(_, condition): &(usize, Condition)| *condition != Condition::Shard;
+    if table == Table::Kv && (order.is_some() || conditions.iter().any(is_on_key)) {
+        session.searches_keys.store(true, Ordering::Relaxed);
     }
     let projection = match info.uses_column(table.value_column()) {
         _ if table.is_by_key() && pushdown.counts && !uses_columns => Projection::CountOnly,

@@ -9,10 +9,21 @@
 use rusqlite::types::ValueRef;
 
 use super::super::math::Number;
+use super::text::{is_name, is_one_of, token_texts};
 
 /// Columns and casts with numeric affinity never hold text, unless a compound `SELECT` or an outer
 /// join with `USING` merges them with another column.
 const MIXING_KEYWORDS: [&str; 6] = ["UNION", "EXCEPT", "INTERSECT", "VALUES", "FULL", "RIGHT"];
+
+/// The tables with numeric columns, and the names of a row id.
+const NUMERIC_NAMES: [&str; 7] =
+    ["kv", "kv_raw", "kv_history", "kv_state", "rowid", "_rowid_", "oid"];
+
+/// The keywords that can precede a condition. After any other name, a parenthesis opens a call.
+const CONDITION_STARTS: [&str; 14] = [
+    "WHERE", "ON", "HAVING", "AND", "OR", "NOT", "SELECT", "DISTINCT", "ALL", "CASE", "WHEN",
+    "THEN", "ELSE", "BY",
+];
 
 /// The optimizations that one run of a query may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,28 +42,73 @@ pub(super) struct Pushdown {
 }
 
 impl Pushdown {
-    /// Returns the optimizations for a query's first run. A keyword inside a string or comment
-    /// counts too, which only costs time.
+    /// Returns the optimizations for a query's first run.
     pub(super) fn of(query: &str) -> Self {
-        let words = || query.split(|character: char| !character.is_ascii_alphabetic());
-        let has = |keyword: &str| words().any(|word| word.eq_ignore_ascii_case(keyword));
+        let tokens = Vec::from_iter(token_texts(query).into_iter().map(|(_, token)| token));
+        let has = |keywords: &[&str]| tokens.iter().any(|token| is_one_of(token, keywords));
+        // SQLite accepts a name in any kind of quotes.
+        let mut names = tokens.iter().map(|token| token.trim_matches(['"', '\'', '`', '[', ']']));
         Self {
             // Only an explicit collation overrides that of the key column.
-            lookups: !(has("COLLATE") && has("IN")),
-            has_row_in: query.split(')').skip(1).any(|rest| {
-                rest.trim_start()
-                    .split(|character: char| !character.is_ascii_alphabetic())
-                    .next()
-                    .is_some_and(|word| word.eq_ignore_ascii_case("IN"))
-            }),
+            lookups: !(has(&["COLLATE"]) && has(&["IN"])),
+            has_row_in: has_row_in(&tokens),
             counts: true,
-            text_stays_text: !MIXING_KEYWORDS.into_iter().any(has),
-            has_numeric_affinity: ["CAST", "KV", "ROWID", "OID"].into_iter().any(has),
+            text_stays_text: !has(&MIXING_KEYWORDS),
+            has_numeric_affinity: has(&["CAST"]) || names.any(|it| is_one_of(it, &NUMERIC_NAMES)),
         }
     }
 
     /// Returns whether a text key equals a computed value only if their bytes are the same.
     pub(super) fn is_exact_lookup(self, value: ValueRef<'_>) -> bool {
         Number::of(value).is_none() || self.text_stays_text && matches!(value, ValueRef::Text(_))
+    }
+}
+
+/// Returns whether `IN` follows parentheses that are no call, and that may hold several values.
+fn has_row_in(tokens: &[&str]) -> bool {
+    // The place of each open parenthesis, and of the last token that can make a row.
+    let (mut open, mut last_list) = (Vec::new(), None);
+    for (place, token) in tokens.iter().enumerate() {
+        match *token {
+            "(" => open.push(place),
+            ")" => {
+                let Some(start) = open.pop() else { continue };
+                let is_function =
+                    |name: &&str| is_name(name) && !is_one_of(name, &CONDITION_STARTS);
+                if tokens.get(place + 1).is_some_and(|next| is_one_of(next, &["IN"]))
+                    && last_list > Some(start)
+                    && !tokens[..start].last().is_some_and(is_function)
+                {
+                    return true;
+                }
+            }
+            _ if is_one_of(token, &[",", "SELECT"]) => last_list = Some(place),
+            _ => {}
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_syntax_turns_optimizations_off() {
+        let plain = Pushdown::of("SELECT 1");
+        for harmless in [
+            "WHERE lower(a) IN ('x')",
+            "WHERE substr(a, 1, 2) IN ('x') AND (b + 1) IN (2)",
+            "WHERE a = ') IN, CAST, COLLATE and UNION' -- (a, b) IN kv",
+            "WHERE cast_date = kv_size",
+        ] {
+            assert_eq!(Pushdown::of(harmless), plain, "{harmless}");
+        }
+        for row in ["WHERE (a, b) IN t", "OR((a, b))/**/in t", "ON (SELECT * FROM u) IN t"] {
+            assert!(Pushdown::of(row).has_row_in, "{row}");
+        }
+        for numeric in ["FROM a, 'kv'", "FROM [KV_raw]", "t._rowid_", "cast(a AS INT)"] {
+            assert!(Pushdown::of(numeric).has_numeric_affinity, "{numeric}");
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! State that the tables of one query share: the shards, their revisions, and the first failure.
 
 use std::future::Future;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -56,6 +57,8 @@ pub(super) struct QuerySession {
     pub(super) stop: StopSignal,
     pub(super) pushdown: Pushdown,
     pub(super) cache: Mutex<RowCache>,
+    /// Whether a plan has used the key of `kv`.
+    pub(super) searches_keys: AtomicBool,
     scope: Scope,
     snapshot: OnceLock<ConsistentCut>,
     failure: Mutex<Option<Failure>>,
@@ -70,7 +73,18 @@ impl QuerySession {
         scope: Scope,
     ) -> Arc<Self> {
         let (cache, snapshot, failure) = (Mutex::default(), OnceLock::new(), Mutex::new(None));
-        Arc::new(Self { shards, consistency, stop, pushdown, cache, scope, snapshot, failure })
+        let searches_keys = AtomicBool::new(false);
+        Arc::new(Self {
+            shards,
+            consistency,
+            stop,
+            pushdown,
+            cache,
+            searches_keys,
+            scope,
+            snapshot,
+            failure,
+        })
     }
 
     /// The owners of a range, and the revision at which each is read.

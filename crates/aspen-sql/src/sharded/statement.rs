@@ -1,6 +1,7 @@
 //! The execution of a statement on its thread, which cuts the result into pages.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use aspen_core::request::sql::{SqlPage, SqlPaging, SqlPosition, SqlStatement};
 use aspen_core::{InvalidRequest, SqlError, SqlRequest, SqlRow, SqlRows, SqlValue};
@@ -15,20 +16,34 @@ use super::streaming::PageCaller;
 use super::text::QueryText;
 use super::{ShardedSql, one_shard};
 
+/// What the plan of a query reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueryAccess {
+    /// A table other than the views of keys.
+    Tables,
+    /// Only views, and `kv` by a condition or an order on its key.
+    KeySearch,
+    /// Only views, or the query is invalid.
+    Views,
+}
+
 impl ShardedSql {
-    /// Returns whether a query names a table other than the views of keys. It reads nothing.
+    /// Compiles a query, and reads nothing.
     ///
     /// # Errors
     /// If the request exceeds a limit, or the node is overloaded.
     #[doc(hidden)]
-    pub async fn names_tables(&self, request: SqlRequest) -> Result<bool, SqlError> {
+    pub async fn access_of(&self, request: SqlRequest) -> Result<QueryAccess, SqlError> {
         request.validate()?;
         let limit_ms = request.timeout_ms;
         let compile = move |stop: &StopSignal| {
             super::run(&one_shard::empty(), &request, stop, Scope::AllKeys, |session, _| {
                 let connection = super::open(session, true).map_err(store_error)?;
-                let error = CompileError::of(connection, &request.query, stop)?;
-                Ok(error.is_some_and(|error| error.missing_table().is_some()))
+                Ok(match CompileError::of(connection, &request.query, stop)? {
+                    Some(error) if error.missing_table().is_some() => QueryAccess::Tables,
+                    None if session.searches_keys.load(Ordering::Relaxed) => QueryAccess::KeySearch,
+                    _ => QueryAccess::Views,
+                })
             })
         };
         self.compiling.run_blocking(limit_ms, compile).await
@@ -68,12 +83,17 @@ impl<'a> StatementRun<'a> {
         let added = position.as_ref().map_or(&[][..], |position| &position.added_columns[..]);
         let mut tables = NamedTables::new(session, has_shard_column, &request.query, text);
         tables.resolve(open, added)?;
+        let query = tables.planned_query()?;
         loop {
             let (connection, stop) = (tables.connect()?, &session.stop);
-            let last = with_rows(connection, &request.query, parameters, stop, |columns, next| {
-                self.send_pages(&tables, &columns, next, may_widen)
-            })?;
-            if let Some(last) = last {
+            let mut sent = SentRows::default();
+            let last = with_rows(connection, &query, parameters, stop, |columns, next| {
+                self.send_pages(&tables, &columns, next, &mut sent, may_widen)
+            });
+            if !matches!(last, Ok(None)) {
+                tables.log_if_slow(sent.count);
+            }
+            if let Some(last) = last? {
                 return Ok(last);
             }
             may_widen = false;
@@ -86,11 +106,11 @@ impl<'a> StatementRun<'a> {
         tables: &NamedTables<'_>,
         columns: &[String],
         next_row: NextRow<'_>,
+        sent: &mut SentRows,
         may_widen: bool,
     ) -> Result<Option<SqlPage>, SqlError> {
         let (session, paging) = (tables.session, self.statement.paging);
         let (revision, is_paged) = (session.reply_revision()?, paging != SqlPaging::Off);
-        let mut sent = SentRows::default();
         if let Some(position) = &self.statement.position {
             sent.skip_to(position, &mut *next_row)?;
         }

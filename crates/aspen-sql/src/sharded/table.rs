@@ -43,7 +43,7 @@ impl VirtualTable for ShardTable {
 
     fn plan(&self, info: &mut IndexInfo<'_>) -> rusqlite::Result<()> {
         let uses_columns = self.uses_columns.load(Ordering::Relaxed);
-        plan::choose(self.table, info, self.session.pushdown, uses_columns)
+        plan::choose(self.table, info, &self.session, uses_columns)
     }
 
     fn open(&self) -> rusqlite::Result<Box<dyn TableCursor>> {

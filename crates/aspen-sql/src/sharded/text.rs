@@ -55,7 +55,7 @@ impl SqlToken {
     /// Returns whether this is one of some names or symbols, in any case.
     pub(super) fn is(&self, words: &[&str]) -> bool {
         let (Self::Name(text, _) | Self::Symbol(text)) = self else { return false };
-        words.iter().any(|word| text.eq_ignore_ascii_case(word))
+        is_one_of(text, words)
     }
 
     /// Returns whether this token gives the type of an operand, considering its outer neighbour.
@@ -170,6 +170,12 @@ impl QueryText {
         })
     }
 
+    /// Returns whether the query may need only the first rows of an order. To read all of them, a
+    /// scan and a sort are faster than an index.
+    pub(super) fn may_stop_early(&self) -> bool {
+        self.tokens.iter().any(|token| token.is(&["LIMIT", "min", "max"]))
+    }
+
     pub(super) fn has_star(&self) -> bool {
         self.names.contains("*")
     }
@@ -239,15 +245,37 @@ fn type_list_items(tokens: &mut [SqlToken], argument: Option<ValueRef<'_>>) {
     }
 }
 
-fn tokenize(mut rest: &str, parameters: &SqlParameters) -> Vec<SqlToken> {
+/// Returns the offset and the text of each token, without spaces and comments.
+pub(super) fn token_texts(query: &str) -> Vec<(usize, &str)> {
+    let (mut tokens, mut offset) = (Vec::new(), 0);
+    while let Some(first) = query[offset..].chars().next() {
+        let text = &query[offset..][..token_bytes(first, &query[offset..])];
+        if !(first.is_ascii_whitespace() || text.starts_with("--") || text.starts_with("/*")) {
+            tokens.push((offset, text));
+        }
+        offset += text.len();
+    }
+    tokens
+}
+
+/// Returns whether a token is one of some words or symbols, in any case.
+pub(super) fn is_one_of(token: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| token.eq_ignore_ascii_case(word))
+}
+
+/// Returns whether a token is a keyword or a name, which may be quoted.
+pub(super) fn is_name(token: &str) -> bool {
+    token.starts_with(|first: char| {
+        is_word(first) && !first.is_ascii_digit() && first != '$' || "\"`[".contains(first)
+    })
+}
+
+fn tokenize(query: &str, parameters: &SqlParameters) -> Vec<SqlToken> {
     let (mut tokens, mut last_parameter) = (Vec::new(), 0_usize);
-    while let Some(first) = rest.chars().next() {
-        let text;
-        (text, rest) = rest.split_at(token_bytes(first, rest));
+    for (_, text) in token_texts(query) {
+        let first = text.chars().next().unwrap_or_default();
         let inner = || text.get(1..text.len() - 1).unwrap_or_default();
         let token = match first {
-            _ if first.is_ascii_whitespace() => continue,
-            _ if text.starts_with("--") || text.starts_with("/*") => continue,
             '\'' => {
                 let value = ValueRef::Text(inner().as_bytes());
                 type_list_items(&mut tokens, Some(value));

@@ -65,8 +65,36 @@ impl IndexInfo<'_> {
 
     /// Returns the column by which the query orders first.
     pub fn first_order(&self) -> Option<(c_int, ScanOrder)> {
-        let first = unsafe { items((*self.0).aOrderBy, (*self.0).nOrderBy) }.first()?;
-        Some((first.iColumn, if first.desc == 0 { ScanOrder::Forward } else { ScanOrder::Reverse }))
+        self.order().next()
+    }
+
+    /// Returns the columns by which the query orders or groups, if all are this table's.
+    pub fn order(&self) -> impl Iterator<Item = (c_int, ScanOrder)> {
+        let all = unsafe { items((*self.0).aOrderBy, (*self.0).nOrderBy) };
+        all.iter().map(|term| {
+            (term.iColumn, if term.desc == 0 { ScanOrder::Forward } else { ScanOrder::Reverse })
+        })
+    }
+
+    /// Returns whether the order only serves `GROUP BY` or `DISTINCT`.
+    pub fn is_grouping(&self) -> bool {
+        matches!(unsafe { ffi::sqlite3_vtab_distinct(self.0) }, 1 | 2)
+    }
+
+    /// Returns whether the query has a `LIMIT` on this table's rows.
+    pub fn has_limit(&self) -> bool {
+        self.columns_with(ffi::SQLITE_INDEX_CONSTRAINT_LIMIT).next().is_some()
+    }
+
+    /// Returns whether the query requires `column IS NOT NULL`.
+    pub fn excludes_null(&self, column: c_int) -> bool {
+        self.columns_with(ffi::SQLITE_INDEX_CONSTRAINT_ISNOTNULL).any(|found| found == column)
+    }
+
+    fn columns_with(&self, operator: c_int) -> impl Iterator<Item = c_int> {
+        let all = unsafe { items((*self.0).aConstraint, (*self.0).nConstraint) };
+        let found = all.iter().filter(move |it| it.usable != 0 && c_int::from(it.op) == operator);
+        found.map(|constraint| constraint.iColumn)
     }
 
     /// Returns whether the query may read one of the first 63 columns.

@@ -7,14 +7,14 @@ use futures_util::TryStreamExt;
 use super::*;
 
 /// Values on which the orders of SQL and of an index differ.
-const VALUES: &str = r#"[null, true, false, 0, -0.0, 1, 1.0, 1.5, -3, 2, 1e300, 9007199254740992,
+pub(super) const VALUES: &str = r#"[null, true, false, 0, -0.0, 1, 1.0, 1.5, -3, 2, 1e300, 9007199254740992,
     9007199254740993, 9223372036854775807, 9223372036854775809, "", "1", "01", "2", "a", "A", "ab",
     "a\u0000b", "é", "[", "[1]", "z", [], [1], {}, {"x": 1}]"#;
 
-struct Dice(u64);
+pub(super) struct Dice(pub(super) u64);
 
 impl Dice {
-    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+    pub(super) fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         choices[(self.0 >> 33) as usize % choices.len()].clone()
     }
@@ -33,7 +33,7 @@ impl Dice {
     }
 }
 
-fn index(fields: &[&str]) -> DocumentIndex {
+pub(super) fn index(fields: &[&str]) -> DocumentIndex {
     fields.iter().fold(DocumentIndex::new(fields.concat()), |index, path| index.field(*path))
 }
 
@@ -109,6 +109,7 @@ async fn an_index_reads_only_matching_documents() {
         "n > 6 AND n < 8",
         "kind = 'a' AND code BETWEEN '061' AND '07'",
         "kind = 'a' AND n = 7",
+        "n = 7 AND lower(kind) IN ('a') AND code != ') IN'",
     ] {
         let parameters = SqlParameters::named([("n", 7.into())]);
         let found = db.sql_with(format!("SELECT id FROM c WHERE {condition}"), parameters).await;

@@ -16,7 +16,7 @@ use aspen_core::{
 use aspen_layers::Namespace;
 use aspen_layers::sql::{SqlCursor, take_namespace, take_revisions};
 use aspen_sharding::ShardedStore;
-use aspen_storage::{QueriedShards, ShardedSql};
+use aspen_storage::{QueriedShards, QueryAccess, ShardedSql};
 use async_trait::async_trait;
 
 use super::layer_tables;
@@ -86,7 +86,7 @@ impl AllShardsSql {
         if cfg!(madsim) {
             return Ok(None);
         }
-        if statement.is_plain() && !self.sql.names_tables(statement.request.clone()).await? {
+        if statement.is_plain() && self.suits_views(statement).await? {
             return Ok(None);
         }
         if let Some(page) = self.sql.resume(statement).await? {
@@ -102,6 +102,21 @@ impl AllShardsSql {
             if is_whole { layer_tables::open(&namespace, name, &names, read) } else { Ok(None) }
         });
         page.await.map(Some)
+    }
+
+    /// Returns whether a query without parameters is left to the request for the views of keys.
+    /// One shard's views aggregate all keys faster, but cannot search `kv` by key.
+    async fn suits_views(&self, statement: &SqlStatement) -> Result<bool, SqlError> {
+        Ok(match self.sql.access_of(statement.request.clone()).await? {
+            QueryAccess::Tables => false,
+            QueryAccess::KeySearch
+                if statement.request.consistency == Consistency::Linearizable =>
+            {
+                let shards = self.shards(statement.group, None).await;
+                !shards.is_ok_and(|shards| shards.owners(&KeyRange::all()).len() == 1)
+            }
+            QueryAccess::KeySearch | QueryAccess::Views => true,
+        })
     }
 
     /// Returns all shards or that of one `group`, at their newest state or at `revisions`.

@@ -63,7 +63,24 @@ impl NamedTable for NamedLayerTable {
     }
 
     fn indexes(&self) -> Vec<(String, Vec<usize>)> {
-        self.0.indexes()
+        self.0.indexes_with_ids()
+    }
+
+    fn text_id_columns(&self) -> Vec<usize> {
+        self.0.text_id_columns()
+    }
+
+    fn indexed_value(
+        &self,
+        index: usize,
+        place: usize,
+        entry: &KeyValue,
+    ) -> Option<(Key, SqlValue)> {
+        self.0.indexed_value(index, place, entry)
+    }
+
+    fn estimated_rows(&self, read: ReadSnapshot<'_>) -> Result<u64, SqlError> {
+        self.0.estimated_rows(read)
     }
 
     fn index_ranges(

@@ -358,7 +358,8 @@ class Database:
     def with_timeouts(self, *, attempt: Duration = 5, transaction: Duration = 30) -> Database:
         """Return a handle with other limits for transactions.
 
-        One `attempt` may take up to 5 minutes. `transaction` includes the retries.
+        One `attempt` may take up to 5 minutes. `transaction` includes the retries. An `attempt`
+        above 5 seconds also applies to `sql`, up to 30 seconds.
         """
         return Database(self._handle.with_timeouts(attempt, transaction), is_derived=True)
 

@@ -137,7 +137,7 @@ class Collection(_Documents[D]):
     def __init__(
         self, db: _native.Database, native: _native.Collection, codec: DocumentCodec[D]
     ) -> None:
-        super().__init__(native, codec)
+        super().__init__(native.filling_id_field() if codec.fills_id else native, codec)
         self._db = db
 
     def watch(self, *, after: str | None = None) -> Feed[str, D]:
@@ -157,14 +157,16 @@ class Collection(_Documents[D]):
         size: int = 100,
         after: str | None = None,
         index: str | None = None,
+        live: bool = False,
     ) -> Page[D]:
         """Return the first `size` matching documents, or those `after` the `cursor` of a page.
 
         All pages show the state of the first one. A cursor works in any process, with the same
-        query, for as long as history is kept: five minutes by default.
+        query, for as long as history is kept: five minutes by default. With `live`, the cursors
+        do not expire, and each page shows the current state.
         """
         query = where, as_list(order_by), None
-        call = self._using(index).find_page(query, size, decode_cursor(after))
+        call = self._using(index).find_page(query, size, decode_cursor(after), live)
         return self._codec.decode_page(*call.wait())
 
     def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:

@@ -130,7 +130,7 @@ class Collection(_Documents[D]):
     def __init__(
         self, db: _native.Database, native: _native.Collection, codec: DocumentCodec[D]
     ) -> None:
-        super().__init__(native, codec)
+        super().__init__(native.filling_id_field() if codec.fills_id else native, codec)
         self._db = db
 
     @acquiring
@@ -149,9 +149,10 @@ class Collection(_Documents[D]):
         size: int = 100,
         after: str | None = None,
         index: str | None = None,
+        live: bool = False,
     ) -> Page[D]:
         query = where, as_list(order_by), None
-        call = self._using(index).find_page(query, size, decode_cursor(after))
+        call = self._using(index).find_page(query, size, decode_cursor(after), live)
         return self._codec.decode_page(*await wait(call))
 
     async def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:

@@ -10,17 +10,17 @@ use rusqlite::types::ValueRef;
 use super::super::cursor::ShardCursor;
 use super::super::plan::{FORWARD, Table};
 use super::super::wanted::Wanted;
+use super::conditions::Conditions;
 use super::index_search;
 use super::join_index::{JoinHash, JoinIndex};
 use super::keyed_rows::KeyedRows;
 use super::open_table::OpenTable;
+use super::order::OrderPlan;
+use super::ordered_search::OrderedSearch;
 use super::plan::{SearchTerm, TermOperator};
-use crate::run::{self, value_ref};
+use super::sorted_rows::SortedRows;
+use crate::run::value_ref;
 use crate::vtab::{SearchArguments, TableCursor};
-
-/// The most values of an `IN` that are looked up, and their size. For more, the table is scanned.
-const IN_LOOKUPS_MAX: usize = 10_000;
-const IN_LOOKUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 pub(super) struct NamedCursor {
     table: Arc<OpenTable>,
@@ -36,6 +36,8 @@ pub(super) enum NamedSearch {
     Ranges(Box<ShardCursor>, std::vec::IntoIter<KeyRange>),
     Indexed(Arc<JoinIndex>, JoinHash, i64),
     Keys(KeyedRows),
+    Ordered(Box<OrderedSearch>),
+    Sorted(Box<SortedRows>),
 }
 
 impl NamedSearch {
@@ -50,34 +52,64 @@ impl NamedSearch {
         Self::ranges(table, table.rows.ranges())
     }
 
-    /// Finds the rows that may match: by their ids, in a stored index, in a hash index, or by a
-    /// scan.
+    pub(super) fn keys(table: &OpenTable, keys: Vec<Key>) -> Self {
+        Self::Keys(KeyedRows::new(table.session.clone(), keys))
+    }
+
+    /// Finds the rows that may match by their ids or in a stored index, which must narrow a
+    /// `required` column, if any.
+    pub(super) fn indexed(
+        table: &OpenTable,
+        conditions: &Conditions,
+        required: &[usize],
+    ) -> rusqlite::Result<Option<Self>> {
+        table.work.lock().index = table.primary_index();
+        if let ([term], [ids]) = (&conditions.terms[..], &conditions.values[..])
+            && table.rows.is_id(term.column)
+            && term.is_equality()
+        {
+            let ranges = |keys: BTreeSet<Key>| keys.iter().map(KeyRange::single).collect();
+            return Ok(exact_keys(table, ids).map(|keys| Self::ranges(table, ranges(keys))));
+        }
+        let found = index_search::search(table, conditions, required);
+        if let Some(keys) = found.map_err(|failure| table.session.fail(failure))? {
+            return Ok(Some(Self::keys(table, keys)));
+        }
+        let ids = table.primary_index().filter(|_| required.is_empty()).and_then(|primary| {
+            let wanted = conditions.wanted_in(&table.indexes[primary].1);
+            // Several ranges may overlap.
+            let is_one = matches!(&wanted[..], [ranges] if ranges.len() == 1);
+            table.rows.index_ranges(primary, &wanted).filter(|_| is_one)
+        });
+        table.work.lock().index.take_if(|_| ids.is_none());
+        Ok(ids.map(|ranges| Self::ranges(table, ranges)))
+    }
+
+    /// Finds the rows that may match: in an order, by [`NamedSearch::indexed`], in a hash index, or
+    /// by a scan.
     fn matching(
         table: &OpenTable,
         terms: &[SearchTerm],
+        order: Option<OrderPlan>,
         arguments: &SearchArguments<'_>,
         is_repeated: bool,
     ) -> rusqlite::Result<Self> {
+        let conditions = Conditions::new(terms, arguments, table.session.pushdown)?;
+        if conditions.match_nothing() {
+            return Ok(Self::keys(table, Vec::new()));
+        }
+        if let Some(order) = order {
+            let search = OrderedSearch::new(table, order, conditions);
+            return Ok(Self::Ordered(Box::new(search.map_err(|it| table.session.fail(it))?)));
+        }
         let is_lookup = |term: &SearchTerm| term.operator == TermOperator::Lookup;
         let lookups = terms.iter().zip(arguments.iter()).filter(|(term, _)| is_lookup(term));
         let (columns, looked_up): (Vec<usize>, Vec<ValueRef<'_>>) =
             lookups.map(|(term, value)| (term.column, value)).unzip();
-        if let Some(values) = term_values(terms, arguments)? {
-            if values.iter().any(Vec::is_empty) {
-                return Ok(Self::ranges(table, Vec::new()));
-            }
-            if let ([term], [ids]) = (terms, &values[..])
-                && table.rows.is_id(term.column)
-                && let Some(keys) = exact_keys(table, ids)
-            {
-                return Ok(Self::ranges(table, keys.iter().map(KeyRange::single).collect()));
-            }
-            // In a join, an index on other columns would find the same rows every time.
-            let required = if is_repeated { &columns[..] } else { &[] };
-            let found = index_search::search(table, terms, &values, required);
-            if let Some(keys) = found.map_err(|failure| table.session.fail(failure))? {
-                return Ok(Self::Keys(KeyedRows::new(table.session.clone(), keys)));
-            }
+        // In a join, an index on other columns would find the same rows every time.
+        let required = if is_repeated { &columns[..] } else { &[] };
+        if let Some(found) = Self::indexed(table, &conditions, required)? {
+            return Ok(found);
         }
         if columns.is_empty() {
             return Ok(Self::all(table));
@@ -94,10 +126,12 @@ impl NamedSearch {
         Ok(Self::Indexed(index.clone(), JoinHash::of(looked_up.into_iter()), 0))
     }
 
-    pub(super) fn next(&mut self) -> rusqlite::Result<Option<KeyValue>> {
-        match self {
-            Self::Keys(rows) => rows.next().map_err(|failure| rows.session.fail(failure)),
-            Self::Indexed(index, hash, position) => index.next(*hash, position),
+    pub(super) fn next(&mut self, table: &OpenTable) -> rusqlite::Result<Option<KeyValue>> {
+        let entry = match self {
+            Self::Ordered(search) => return search.next(table),
+            Self::Sorted(rows) => return rows.next(),
+            Self::Indexed(index, hash, position) => return index.next(*hash, position),
+            Self::Keys(rows) => rows.next().map_err(|failure| rows.session.fail(failure))?,
             Self::Ranges(cursor, ranges) => {
                 while cursor.eof()
                     && let Some(range) = ranges.next()
@@ -107,36 +141,12 @@ impl NamedSearch {
                 let entry = cursor.entry().cloned();
                 // Reading ahead completes a lookup, so that the query caches it.
                 cursor.next()?;
-                Ok(entry)
+                entry
             }
-        }
+        };
+        table.work.lock().rows_read += u64::from(entry.is_some());
+        Ok(entry)
     }
-}
-
-/// Returns the values of each term except `NULL`, or `None` if a list is too long.
-fn term_values(
-    terms: &[SearchTerm],
-    arguments: &SearchArguments<'_>,
-) -> rusqlite::Result<Option<Vec<Vec<SqlValue>>>> {
-    let (mut all, mut bytes) = (Vec::new(), 0);
-    for (place, (term, argument)) in terms.iter().zip(arguments.iter()).enumerate() {
-        let mut values = Vec::new();
-        if term.operator == TermOperator::In {
-            for value in arguments.list(place) {
-                let value = value?;
-                bytes += value.len_bytes();
-                if values.len() == IN_LOOKUPS_MAX || bytes > IN_LOOKUP_BYTES_MAX {
-                    return Ok(None);
-                }
-                values.push(value);
-            }
-        } else {
-            values.push(run::value(argument));
-        }
-        values.retain(|value| *value != SqlValue::Null);
-        all.push(values);
-    }
-    Ok(Some(all))
 }
 
 fn exact_keys(table: &OpenTable, ids: &[SqlValue]) -> Option<BTreeSet<Key>> {
@@ -151,7 +161,7 @@ fn exact_keys(table: &OpenTable, ids: &[SqlValue]) -> Option<BTreeSet<Key>> {
 fn build_index(table: &OpenTable, columns: &[usize]) -> rusqlite::Result<JoinIndex> {
     let mut all = NamedSearch::all(table);
     JoinIndex::build(|| {
-        let Some(entry) = all.next()? else { return Ok(None) };
+        let Some(entry) = all.next(table)? else { return Ok(None) };
         let row = table.decode(&entry)?;
         Ok(Some((JoinHash::of(columns.iter().map(|column| cell(&row, *column))), entry)))
     })
@@ -171,19 +181,21 @@ impl NamedCursor {
 impl TableCursor for NamedCursor {
     fn search(
         &mut self,
-        _: c_int,
+        number: c_int,
         plan: &str,
         arguments: &SearchArguments<'_>,
     ) -> rusqlite::Result<()> {
         let terms = SearchTerm::parse(plan);
-        self.search = NamedSearch::matching(&self.table, &terms, arguments, self.has_searched)?;
+        let order = OrderPlan::parse(number, plan, terms.len());
+        self.search =
+            NamedSearch::matching(&self.table, &terms, order, arguments, self.has_searched)?;
         self.has_searched = true;
         self.next()
     }
 
     fn next(&mut self) -> rusqlite::Result<()> {
         self.row.clear();
-        self.entry = self.search.next()?;
+        self.entry = self.search.next(&self.table)?;
         // If an unlisted field's name resolved to another table, SQLite may read no column here.
         if self.table.text.shares_names
             && self.table.rows.is_sampled()

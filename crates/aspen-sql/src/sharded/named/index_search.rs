@@ -4,27 +4,35 @@
 //! statistics are needed. The keys are sorted, which gives the rows in the order of a scan.
 
 use std::collections::BTreeSet;
-use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::time::Duration;
 
-use aspen_core::{Consistency, Key, KeyRange, KeyValue, ScanRequest, ShardId, SqlValue};
+use aspen_core::{
+    Consistency, Key, KeyRange, KeyValue, Projection, ScanPage, ScanRequest, ShardId,
+};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
-use super::super::pushdown::Pushdown;
 use super::super::session::{Failure, QuerySession};
 use super::super::shard_sql::in_shard;
+use super::conditions::Conditions;
 use super::keyed_rows::KeyedRows;
 use super::open_table::OpenTable;
-use super::plan::{SearchTerm, TermOperator, narrowed};
-use super::{ValueRange, warnings};
+use super::{ValueRange, read, warnings};
 use crate::run::value_ref;
 
-/// The limits of one query on one table's indexes. Beyond them a scan or a hash join takes over, so
-/// a condition that matches most rows, or a join of many, is not much slower than without an index.
-const SQL_INDEX_SEARCHES_MAX: usize = 256;
+/// The limits of one search. Beyond them a scan takes over, so a condition that matches most rows
+/// is not much slower than without an index.
 const SQL_INDEX_SCANS_MAX: usize = 10_000;
-const SQL_INDEX_ENTRIES_MAX: usize = 100_000;
+pub(super) const SQL_INDEX_ENTRIES_MAX: usize = 100_000;
+
+/// A join gives way to a hash join once it has done this much work, and as much as a scan.
+const JOIN_SEARCHES_MIN: usize = 256;
+const JOIN_SCANS_MIN: usize = SQL_INDEX_SCANS_MAX;
+const JOIN_ENTRIES_MIN: usize = SQL_INDEX_ENTRIES_MAX;
+
+/// Roughly how many rows a scan reads in the time of one search, and its time for one row.
+const ROWS_PER_SEARCH: usize = 16;
+const SCANNED_ROW_TIME: Duration = Duration::from_micros(10);
 
 /// The number of concurrent scans, and the size of each.
 const STEP_SCANS: usize = 32;
@@ -42,8 +50,33 @@ pub(super) struct IndexUsage {
     entries: usize,
     /// The time that searches must leave for a scan, since each waits for the network.
     reserve: Option<Duration>,
+    table_rows: Option<u64>,
     /// The first key of each sample of another type's values.
     sampled: BTreeSet<Bytes>,
+}
+
+impl IndexUsage {
+    /// Returns whether scanning the table is now the better choice.
+    fn is_spent(&mut self, table: &OpenTable) -> Result<bool, Failure> {
+        let remaining = table.session.stop.remaining();
+        let is_late = self.reserve.is_some_and(|reserve| remaining < reserve);
+        let (searches, scans, entries) = (self.searches, self.scans, self.entries);
+        let is_much =
+            searches >= JOIN_SEARCHES_MIN || scans >= JOIN_SCANS_MIN || entries >= JOIN_ENTRIES_MIN;
+        if !is_late && !is_much {
+            return Ok(false);
+        }
+        let rows = match self.table_rows {
+            Some(rows) => rows,
+            None => {
+                table.rows.estimated_rows(&|range, limit| read(&table.session, range, limit))?
+            }
+        };
+        self.table_rows = Some(rows);
+        let work = searches * ROWS_PER_SEARCH + scans + 2 * entries;
+        let scan_time = SCANNED_ROW_TIME.saturating_mul(rows.try_into().unwrap_or(u32::MAX));
+        Ok(is_much && work as u64 >= rows || is_late && scan_time < remaining)
+    }
 }
 
 /// An index that is being read.
@@ -53,65 +86,97 @@ struct IndexReader {
     keys: Vec<Key>,
 }
 
-/// Returns the sorted keys of all rows that may match the terms, or `None` if no index helps.
-/// `values` has the values of each term. An index must narrow a `required` column, if any.
+/// The indexes that are read side by side.
+pub(super) struct IndexRace(Vec<IndexReader>);
+
+/// Returns the sorted keys of all rows that may match, or `None` if no stored index helps. An index
+/// must narrow a `required` column, if any.
 pub(super) fn search(
     table: &OpenTable,
-    terms: &[SearchTerm],
-    values: &[Vec<SqlValue>],
+    conditions: &Conditions,
     required: &[usize],
 ) -> Result<Option<Vec<Key>>, Failure> {
-    let (session, mut usage) = (&table.session, table.index_usage.lock());
-    let is_late = |reserve: Duration| session.stop.remaining() < reserve;
-    if usage.searches >= SQL_INDEX_SEARCHES_MAX || usage.reserve.is_some_and(is_late) {
+    let is_required = |column: &usize| required.is_empty() || required.contains(column);
+    let mut race = IndexRace::new(table, conditions, is_required)?;
+    if race.0.iter().all(|reader| Some(reader.index) == table.primary_index()) {
         return Ok(None);
     }
-    let ranges_of = |column: &usize| value_ranges(*column, terms, values, session.pushdown);
-    let wanted_in = |columns| Vec::from_iter(narrowed(columns, terms).iter().map_while(ranges_of));
-    let mut readers = Vec::new();
-    for (index, (_, columns)) in table.indexes.iter().enumerate() {
-        let wanted = wanted_in(columns);
-        let is_required = |column: &usize| required.is_empty() || required.contains(column);
-        if columns[..wanted.len()].iter().any(is_required)
-            && let Some(ranges) = table.rows.index_ranges(index, &wanted)
-        {
-            let scans_max = SQL_INDEX_SCANS_MAX.saturating_sub(usage.scans);
-            readers.extend(IndexReader::new(session, index, ranges, scans_max)?);
-        }
-    }
-    if !readers.is_empty() {
-        usage.searches += 1;
-        usage.reserve.get_or_insert_with(|| session.stop.remaining() * 3 / 4);
-    }
-    while usage.entries < SQL_INDEX_ENTRIES_MAX
-        && let Some(reader) = readers.iter_mut().min_by_key(|reader| reader.keys.len())
     {
-        if reader.pending.is_empty() {
-            let wanted = wanted_in(&table.indexes[reader.index].1);
-            sample_other_types(table, reader.index, &wanted, &mut usage.sampled)?;
-            reader.keys.sort_unstable();
-            reader.keys.dedup();
-            return Ok(Some(std::mem::take(&mut reader.keys)));
+        let mut usage = table.index_usage.lock();
+        if usage.is_spent(table)? {
+            return Ok(None);
         }
-        usage.scans += reader.pending.len().min(STEP_SCANS);
-        for entry in reader.step(session)? {
-            let Some(key) = table.rows.indexed_key(reader.index, &entry) else { return Ok(None) };
-            reader.keys.push(key);
-            usage.entries += 1;
-        }
+        usage.searches += 1;
+        usage.reserve.get_or_insert_with(|| table.session.stop.remaining() * 3 / 4);
     }
-    Ok(None)
+    race.run(table, conditions, SQL_INDEX_ENTRIES_MAX)
+}
+
+impl IndexRace {
+    /// Enters each index that narrows a column that `counts`.
+    pub(super) fn new(
+        table: &OpenTable,
+        conditions: &Conditions,
+        counts: impl Fn(&usize) -> bool,
+    ) -> Result<Self, Failure> {
+        let mut readers = Vec::new();
+        for (index, (_, columns)) in table.indexes.iter().enumerate() {
+            let wanted = conditions.wanted_in(columns);
+            if columns[..wanted.len()].iter().any(&counts)
+                && let Some(ranges) = table.rows.index_ranges(index, &wanted)
+            {
+                readers.extend(IndexReader::new(table, index, ranges)?);
+            }
+        }
+        Ok(Self(readers))
+    }
+
+    /// Reads on until an index is complete, and returns its sorted keys. Returns `None` once each
+    /// index has `entries`.
+    pub(super) fn run(
+        &mut self,
+        table: &OpenTable,
+        conditions: &Conditions,
+        entries: usize,
+    ) -> Result<Option<Vec<Key>>, Failure> {
+        let entries = entries.min(SQL_INDEX_ENTRIES_MAX / self.0.len().max(1));
+        let progress = |reader: &&mut IndexReader| (!reader.pending.is_empty(), reader.keys.len());
+        while let Some(reader) = self.0.iter_mut().min_by_key(progress) {
+            if reader.pending.is_empty() {
+                let (index, mut keys) = (reader.index, std::mem::take(&mut reader.keys));
+                self.0.clear();
+                table.work.lock().index = Some(index);
+                sample_other_types(table, index, conditions)?;
+                keys.sort_unstable();
+                keys.dedup();
+                return Ok(Some(keys));
+            }
+            if reader.keys.len() >= entries {
+                break;
+            }
+            table.index_usage.lock().scans += reader.pending.len().min(STEP_SCANS);
+            let found = reader.step(&table.session)?;
+            table.index_usage.lock().entries += found.len();
+            let keys = found.iter().map(|entry| table.rows.indexed_key(reader.index, entry));
+            match keys.collect::<Option<Vec<_>>>() {
+                Some(keys) => reader.keys.extend(keys),
+                None => self.0.clear(),
+            }
+        }
+        Ok(None)
+    }
 }
 
 /// Reads some of the rows that a search skips because a value has another type than its operand, so
 /// that the query warns about them as it would after a scan.
-fn sample_other_types(
+pub(super) fn sample_other_types(
     table: &OpenTable,
     index: usize,
-    wanted: &[Vec<ValueRange>],
-    sampled: &mut BTreeSet<Bytes>,
+    conditions: &Conditions,
 ) -> Result<(), Failure> {
-    for (place, (column, ranges)) in table.indexes[index].1.iter().zip(wanted).enumerate() {
+    let (columns, sampled) = (&table.indexes[index].1, &mut table.index_usage.lock().sampled);
+    let wanted: Vec<Vec<ValueRange>> = conditions.wanted_in(columns);
+    for (place, (column, ranges)) in columns.iter().zip(&wanted).enumerate() {
         let other = ranges.first().and_then(warnings::mismatched_values);
         let Some(other) = other.filter(|_| sampled.len() < TYPE_SAMPLES_MAX) else { continue };
         let values = [&wanted[..place], &[vec![other]]].concat();
@@ -120,7 +185,7 @@ fn sample_other_types(
             continue;
         }
         ranges.truncate(TYPE_SAMPLE_RANGES);
-        let reader = IndexReader::new(&table.session, index, ranges, SQL_INDEX_SCANS_MAX)?;
+        let reader = IndexReader::new(table, index, ranges)?;
         let Some(entries) = reader.map(|reader| reader.sample(&table.session)) else { continue };
         let keys = entries?.into_iter().filter_map(|entry| table.rows.indexed_key(index, &entry));
         let mut rows = KeyedRows::new(table.session.clone(), keys.collect());
@@ -134,66 +199,58 @@ fn sample_other_types(
     Ok(())
 }
 
-/// Returns ranges that include every value of a column that may match its terms.
-fn value_ranges(
-    column: usize,
-    terms: &[SearchTerm],
-    values: &[Vec<SqlValue>],
-    pushdown: Pushdown,
-) -> Option<Vec<ValueRange>> {
-    let own = || terms.iter().zip(values).filter(|(term, _)| term.column == column);
-    let mut ranges: Vec<ValueRange> = match own().find(|(term, _)| term.is_equality()) {
-        Some((_, list)) => {
-            list.iter().map(|value| (Included(value.clone()), Included(value.clone()))).collect()
-        }
-        None => {
-            let (mut low, mut high) = (Unbounded, Unbounded);
-            for (term, list) in own() {
-                let value = list.first()?.clone();
-                match term.operator {
-                    TermOperator::Above => low = Excluded(value),
-                    TermOperator::From => low = Included(value),
-                    TermOperator::Below => high = Excluded(value),
-                    _ => high = Included(value),
-                }
+/// Returns a scan of each range on each of its shards, or `None` if they exceed `scans_max`.
+pub(super) fn scans_of(
+    table: &OpenTable,
+    index: usize,
+    ranges: Vec<KeyRange>,
+    scans_max: usize,
+) -> Result<Option<Vec<(ShardId, ScanRequest)>>, Failure> {
+    let mut scans = Vec::new();
+    for range in ranges {
+        for (shard, revision) in table.session.revisions(&range)? {
+            let mut scan = ScanRequest::new(range.clone());
+            scan.consistency = Consistency::AtRevision(revision);
+            scan.bytes_max = STEP_SCAN_BYTES;
+            if Some(index) == table.primary_index() {
+                scan.projection = Projection::KeysOnly;
             }
-            vec![(low, high)]
+            scans.push((shard, scan));
         }
-    };
-    // Under numeric affinity, stored text may be compared as a number; see `pushdown`.
-    if pushdown.has_numeric_affinity {
-        let operands = || own().flat_map(|(_, list)| list);
-        let is_text = |value: &SqlValue| matches!(value, SqlValue::Text(_));
-        if !pushdown.text_stays_text && operands().any(is_text) {
-            return None;
-        }
-        if !operands().all(is_text) {
-            ranges.push((Included("".into()), Unbounded));
+        if scans.len() > scans_max {
+            return Ok(None);
         }
     }
-    Some(ranges)
+    Ok(Some(scans))
+}
+
+/// Reads a page of each scan.
+pub(super) fn read_pages(
+    session: &QuerySession,
+    scans: Vec<(ShardId, ScanRequest)>,
+) -> Result<Vec<ScanPage>, Failure> {
+    let shards = session.shards.clone();
+    session.wait(async move {
+        let (mut pages, mut scans) = (Vec::new(), scans.into_iter());
+        while scans.len() > 0 {
+            let step = Vec::from_iter(scans.by_ref().take(STEP_SCANS));
+            let step = step.into_iter().map(async |(shard, scan)| {
+                shards.scan(shard, scan).await.map_err(|error| in_shard(shard, error))
+            });
+            pages.extend(try_join_all(step).await?);
+        }
+        Ok(pages)
+    })
 }
 
 impl IndexReader {
     fn new(
-        session: &QuerySession,
+        table: &OpenTable,
         index: usize,
         ranges: Vec<KeyRange>,
-        scans_max: usize,
     ) -> Result<Option<Self>, Failure> {
-        let mut pending = Vec::new();
-        for range in ranges {
-            for (shard, revision) in session.revisions(&range)? {
-                let mut scan = ScanRequest::new(range.clone());
-                scan.consistency = Consistency::AtRevision(revision);
-                scan.bytes_max = STEP_SCAN_BYTES;
-                pending.push((shard, scan));
-            }
-            if pending.len() > scans_max {
-                return Ok(None);
-            }
-        }
-        Ok(Some(Self { index, pending, keys: Vec::new() }))
+        let pending = scans_of(table, index, ranges, SQL_INDEX_SCANS_MAX)?;
+        Ok(pending.map(|pending| Self { index, pending, keys: Vec::new() }))
     }
 
     /// Returns a few entries, and none only if all ranges are empty.
@@ -210,13 +267,7 @@ impl IndexReader {
     /// Reads the next page of some ranges.
     fn step(&mut self, session: &QuerySession) -> Result<Vec<KeyValue>, Failure> {
         let scans = self.pending.split_off(self.pending.len().saturating_sub(STEP_SCANS));
-        let (shards, sent) = (session.shards.clone(), scans.clone());
-        let pages = session.wait(async move {
-            let pages = sent.into_iter().map(async |(shard, scan)| {
-                shards.scan(shard, scan).await.map_err(|error| in_shard(shard, error))
-            });
-            Ok(try_join_all(pages).await?)
-        })?;
+        let pages = read_pages(session, scans.clone())?;
         let mut entries = Vec::new();
         for ((shard, scan), page) in scans.into_iter().zip(pages) {
             entries.extend(page.entries);

@@ -1,4 +1,4 @@
-//! Reads the rows at a sorted list of keys, in batches.
+//! Reads the rows at a list of keys, in its order and in batches.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -61,8 +61,8 @@ impl KeyedRows {
             });
             Ok(try_join_all(reads).await?)
         })?;
-        let mut entries: Vec<KeyValue> = replies.into_iter().flatten().collect();
-        entries.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-        Ok(entries)
+        let mut entries: BTreeMap<Key, KeyValue> =
+            replies.into_iter().flatten().map(|entry| (entry.key.clone(), entry)).collect();
+        Ok(self.keys.iter().take(count).filter_map(|key| entries.remove(key)).collect())
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use aspen_core::request::sql::SQL_ADDED_COLUMNS_MAX;
+use aspen_core::trace::SlowQuery;
 use aspen_core::{KeyValue, SqlError, SqlValue};
 use parking_lot::Mutex;
 use rusqlite::types::ValueRef;
@@ -30,9 +31,22 @@ pub(super) struct OpenTable {
     /// The type flags of the values that were read from each column.
     pub(super) types: Vec<AtomicU8>,
     pub(super) indexes: Vec<(String, Vec<usize>)>,
+    /// See [`NamedTable::text_id_columns`].
+    text_ids: Vec<usize>,
     pub(super) index_usage: Mutex<IndexUsage>,
+    pub(super) work: Mutex<TableWork>,
     /// The sets of columns that were searched. Each gets a hash index at its second search.
     pub(super) searched: Mutex<BTreeMap<Vec<usize>, Option<Arc<JoinIndex>>>>,
+}
+
+/// What the log says about a slow query.
+#[derive(Default)]
+pub(super) struct TableWork {
+    pub(super) rows_read: u64,
+    /// The index of the latest search; `None` for a scan.
+    pub(super) index: Option<usize>,
+    /// The columns of an index that would serve the query.
+    pub(super) helpful: Vec<usize>,
 }
 
 impl OpenTable {
@@ -46,6 +60,8 @@ impl OpenTable {
         Arc::new(Self {
             types: (0..listed.len() + SQL_ADDED_COLUMNS_MAX).map(|_| AtomicU8::new(0)).collect(),
             indexes: rows.indexes(),
+            text_ids: rows.text_id_columns(),
+            work: Mutex::default(),
             name,
             rows,
             session,
@@ -62,6 +78,28 @@ impl OpenTable {
     pub(super) fn columns(&self) -> Vec<(String, &'static str)> {
         let added = self.added.lock().clone().into_iter().map(|name| (name, "BLOB"));
         self.listed.iter().cloned().chain(added).collect()
+    }
+
+    /// Returns the column by which indexes know this one.
+    pub(super) fn indexed_column(&self, column: usize) -> usize {
+        if self.text_ids.contains(&column) { self.text_ids[0] } else { column }
+    }
+
+    /// Returns the index that is the table itself. Only a table that has one orders its rows.
+    pub(super) fn primary_index(&self) -> Option<usize> {
+        self.indexes.len().checked_sub(1).filter(|_| !self.text_ids.is_empty())
+    }
+
+    pub(super) fn log_if_slow(&self, returned: u64) {
+        let work = self.work.lock();
+        let Some(slow) = SlowQuery::of(work.rows_read, returned) else { return };
+        let columns = self.columns();
+        let helpful = work.helpful.iter().filter_map(|column| Some(&columns.get(*column)?.0[..]));
+        let plan = match work.index {
+            Some(index) => format!("SQL, index {}", self.indexes[index].0),
+            None => "SQL, scan".to_owned(),
+        };
+        slow.log(&self.name, &plan, &Vec::from_iter(helpful));
     }
 
     pub(super) fn has_column(&self, name: &str) -> bool {
@@ -136,7 +174,7 @@ impl OpenTable {
             if found.is_some() || !self.rows.is_sampled() || !has_time {
                 return Ok(found);
             }
-            let Some(entry) = all.next()? else { return Ok(None) };
+            let Some(entry) = all.next(self)? else { return Ok(None) };
             // A malformed row fails the query only if the query itself reads it.
             let _ = self.try_decode(&entry);
         }

@@ -1,10 +1,15 @@
 //! Chooses the conditions that a named table's cursor receives, and estimates its rows.
 
 use super::open_table::OpenTable;
+use super::order::{self, OrderPlan};
 use crate::vtab::{ConstraintOperator, IndexInfo};
 
 const SCAN_ROWS: f64 = 1_000_000.0;
 const JOIN_ROWS: f64 = 10.0;
+
+/// The assumed part of the rows that a query reads if they come in its order. It makes such a table
+/// the outer one of a join, unless the other has a selective condition.
+const ORDERED_FRACTION: f64 = 0.1;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TermOperator {
@@ -81,11 +86,17 @@ pub(super) fn choose(table: &OpenTable, info: &mut IndexInfo<'_>) -> rusqlite::R
     // A join would copy a list for each outer row.
     chosen.retain(|(_, term)| !is_join || term.operator != TermOperator::In);
     let terms: Vec<_> = chosen.iter().map(|(_, term)| *term).collect();
+    note_helpful_index(table, info, &terms);
+    let order = by_id.is_none().then(|| OrderPlan::choose(table, info, &terms, is_join)).flatten();
     let indexes = table.indexes.iter().map(|(name, columns)| (name, narrowed(columns, &terms)));
-    let indexes: Vec<_> = indexes.filter(|(_, columns)| !columns.is_empty()).collect();
+    let indexes: Vec<_> = indexes.filter(|(_, it)| !it.is_empty() && by_id.is_none()).collect();
+    let ordered = Vec::from_iter(order.iter().flat_map(|it| &it.terms).map(|term| term.column));
     let is_indexed = |column: usize| indexes.iter().any(|(_, columns)| columns.contains(&column));
     chosen.retain(|(_, term)| {
-        by_id.is_some() || term.operator == TermOperator::Lookup || is_indexed(term.column)
+        by_id.is_some()
+            || term.operator == TermOperator::Lookup
+            || is_indexed(term.column)
+            || ordered.contains(&term.column)
     });
     for (argument, (place, term)) in (1..).zip(&chosen) {
         // Given the values of an `IN` one by one, SQLite would compare with another affinity.
@@ -93,8 +104,14 @@ pub(super) fn choose(table: &OpenTable, info: &mut IndexInfo<'_>) -> rusqlite::R
     }
     // `EXPLAIN QUERY PLAN` shows this text.
     let names = indexes.iter().map(|(name, _)| format!("using {}", name.escape_debug()));
-    let words: Vec<_> = chosen.iter().map(|(_, term)| term.word()).chain(names).collect();
-    info.set_plan(0, &words.join(" "))?;
+    let mut words: Vec<_> = chosen.iter().map(|(_, term)| term.word()).collect();
+    words.extend(order.iter().flat_map(OrderPlan::words).chain(names));
+    let promised = order.as_ref().filter(|order| !order.is_optional);
+    if let Some(order) = promised {
+        words.push(format!("ordered by {}", table.indexes[order.index].0.escape_debug()));
+        info.set_ordered();
+    }
+    info.set_plan(order.as_ref().map_or(0, OrderPlan::number), &words.join(" "))?;
     let narrow = |rows: f64, (_, term): &(usize, SearchTerm)| {
         rows / if term.is_equality() && is_indexed(term.column) { 100.0 } else { 4.0 }
     };
@@ -102,10 +119,27 @@ pub(super) fn choose(table: &OpenTable, info: &mut IndexInfo<'_>) -> rusqlite::R
     let rows = match by_id {
         Some(_) => 1.0,
         None if is_join => JOIN_ROWS,
-        None => chosen.iter().fold(SCAN_ROWS, narrow).max(10.0 * JOIN_ROWS),
+        None => {
+            let all = if promised.is_some() { SCAN_ROWS * ORDERED_FRACTION } else { SCAN_ROWS };
+            chosen.iter().fold(all, narrow).max(10.0 * JOIN_ROWS)
+        }
     };
     info.set_estimate(rows as i64, rows * 100.0);
     Ok(())
+}
+
+/// Remembers the columns of an index for the conditions: equalities, then the order or one range.
+fn note_helpful_index(table: &OpenTable, info: &IndexInfo<'_>, terms: &[SearchTerm]) {
+    let order = order::wanted(table, info, terms).filter(|_| !info.is_grouping());
+    let mut later = Vec::from_iter(order.iter().flatten().map(|term| term.column));
+    let range = terms.iter().find(|term| !term.is_equality()).filter(|_| later.is_empty());
+    later.extend(range.map(|term| term.column));
+    let equal = terms.iter().filter(|term| term.is_equality()).map(|term| term.column);
+    let columns = Vec::from_iter(equal.chain(later).filter(|column| !table.rows.is_id(*column)));
+    let helpful = &mut table.work.lock().helpful;
+    if columns.len() > helpful.len() {
+        *helpful = columns;
+    }
 }
 
 /// Returns the conditions that compare byte by byte, with their places.
@@ -132,6 +166,8 @@ fn usable(table: &OpenTable, info: &IndexInfo<'_>) -> Vec<(usize, SearchTerm)> {
             ConstraintOperator::UpTo => TermOperator::UpTo,
             ConstraintOperator::Like | ConstraintOperator::Glob => return None,
         };
+        let term = SearchTerm { column, operator };
+        let column = if term.is_equality() { column } else { table.indexed_column(column) };
         Some((constraint.place, SearchTerm { column, operator }))
     });
     terms.collect()

@@ -1,5 +1,6 @@
 //! Finds the tables and columns of a query, by compiling it until no name is missing.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use aspen_core::request::sql::SQL_ADDED_COLUMNS_MAX;
 use aspen_core::{InvalidRequest, SqlError};
 use rusqlite::Connection;
 
+use super::super::minimum;
 use super::super::session::QuerySession;
 use super::super::text::QueryText;
 use super::index_search::IndexUsage;
@@ -108,6 +110,22 @@ impl<'a> NamedTables<'a> {
                 .extend(table.added.lock().iter().map(|name| (table.name.clone(), name.clone())));
         }
         columns
+    }
+
+    /// Returns the text to run, which is the query's own unless another gets a better plan.
+    pub(in super::super) fn planned_query(&self) -> Result<Cow<'a, str>, SqlError> {
+        let has_order = matches!(&self.list[..], [only] if only.primary_index().is_some());
+        if let Some(other) = has_order.then(|| minimum::of_least_row(self.query)).flatten()
+            && self.compile()?.is_none()
+            && CompileError::of(self.connect()?, &other, &self.session.stop)?.is_none()
+        {
+            return Ok(other.into());
+        }
+        Ok(self.query.into())
+    }
+
+    pub(in super::super) fn log_if_slow(&self, returned: u64) {
+        self.list.iter().for_each(|table| table.log_if_slow(returned));
     }
 
     pub(in super::super) fn warnings(&self) -> Vec<String> {

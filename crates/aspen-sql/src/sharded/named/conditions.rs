@@ -1,0 +1,99 @@
+//! The conditions of one search, with their values.
+
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use aspen_core::SqlValue;
+
+use super::super::pushdown::Pushdown;
+use super::ValueRange;
+use super::plan::{SearchTerm, TermOperator, narrowed};
+use crate::run;
+use crate::vtab::SearchArguments;
+
+/// The most values of an `IN` that are looked up, and their size. For more, the table is scanned.
+const IN_LOOKUPS_MAX: usize = 10_000;
+const IN_LOOKUP_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+pub(super) struct Conditions {
+    pub(super) terms: Vec<SearchTerm>,
+    /// The values of each term, except `NULL`.
+    pub(super) values: Vec<Vec<SqlValue>>,
+    pushdown: Pushdown,
+}
+
+impl Conditions {
+    /// Leaves out all conditions if a list is too long.
+    pub(super) fn new(
+        terms: &[SearchTerm],
+        arguments: &SearchArguments<'_>,
+        pushdown: Pushdown,
+    ) -> rusqlite::Result<Self> {
+        let (mut all, mut bytes) = (Vec::new(), 0);
+        for (place, (term, argument)) in terms.iter().zip(arguments.iter()).enumerate() {
+            let mut values = Vec::new();
+            if term.operator == TermOperator::In {
+                for value in arguments.list(place) {
+                    let value = value?;
+                    bytes += value.len_bytes();
+                    if values.len() == IN_LOOKUPS_MAX || bytes > IN_LOOKUP_BYTES_MAX {
+                        return Ok(Self { terms: Vec::new(), values: Vec::new(), pushdown });
+                    }
+                    values.push(value);
+                }
+            } else {
+                values.push(run::value(argument));
+            }
+            values.retain(|value| *value != SqlValue::Null);
+            all.push(values);
+        }
+        Ok(Self { terms: terms.to_vec(), values: all, pushdown })
+    }
+
+    pub(super) fn match_nothing(&self) -> bool {
+        self.values.iter().any(Vec::is_empty)
+    }
+
+    /// Returns the ranges of each leading column of an index that the conditions narrow.
+    pub(super) fn wanted_in(&self, columns: &[usize]) -> Vec<Vec<ValueRange>> {
+        narrowed(columns, &self.terms).iter().map_while(|column| self.ranges(*column)).collect()
+    }
+
+    /// Returns ranges that include every value of a column that may match. `None` means any value.
+    pub(super) fn ranges(&self, column: usize) -> Option<Vec<ValueRange>> {
+        let own = || self.terms.iter().zip(&self.values).filter(|(term, _)| term.column == column);
+        own().next()?;
+        let mut ranges: Vec<ValueRange> = match own().find(|(term, _)| term.is_equality()) {
+            Some((_, list)) => list.iter().map(only).collect(),
+            None => {
+                let (mut low, mut high) = (Unbounded, Unbounded);
+                for (term, list) in own() {
+                    let value = list.first()?.clone();
+                    match term.operator {
+                        TermOperator::Above => low = Excluded(value),
+                        TermOperator::From => low = Included(value),
+                        TermOperator::Below => high = Excluded(value),
+                        _ => high = Included(value),
+                    }
+                }
+                vec![(low, high)]
+            }
+        };
+        // Under numeric affinity, stored text may be compared as a number; see `pushdown`.
+        if self.pushdown.has_numeric_affinity {
+            let operands = || own().flat_map(|(_, list)| list);
+            let is_text = |value: &SqlValue| matches!(value, SqlValue::Text(_));
+            if !self.pushdown.text_stays_text && operands().any(is_text) {
+                return None;
+            }
+            if !operands().all(is_text) {
+                ranges.push((Included("".into()), Unbounded));
+            }
+        }
+        Some(ranges)
+    }
+}
+
+/// Returns the range of one value.
+pub(super) fn only(value: &SqlValue) -> ValueRange {
+    (Included(value.clone()), Included(value.clone()))
+}
