@@ -74,7 +74,9 @@ def main(count: int) -> None:
 
             assert in_aspen() == in_sqlite(), query
             calls: dict[str, Callable[[], object]] = {"SQLite": in_sqlite, "SQL": in_aspen}
-            compare(name, calls | {"find": find for find in finds[number : number + 1]})
+            if number < len(finds):
+                calls["find"] = finds[number]
+            compare(name, calls)
         plain.close()
 
 

@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from typing import Any, Generic
 from uuid import UUID
 
 from aspen_db import _json, _native
-from aspen_db._models import MISMATCH, build, id_field_of, require_preserved
+from aspen_db._merging import ABSENT, converted, merged, same
+from aspen_db._models import MISMATCH, build, id_field_of, require_preserved, stored_names
+from aspen_db._query import Index
 from aspen_db._scope import warn
 from aspen_db._types import Document, Id, Page, T
 from aspen_db.errors import InvalidError
+
+_FIRST_NAME = re.compile(r"(?:\$\.)?([\w-]+)")
 
 
 class TableCodec(Generic[T]):
@@ -49,6 +55,21 @@ class DocumentCodec(Generic[T]):
         self.model = model
         self._id_field = id_field or id_field_of(model)
         self.fills_id = self._id_field == "id"
+        self._names = stored_names(model)
+
+    def check_indexes(self, indexes: Iterable[Index]) -> list[Index]:
+        """Warn about each index on a field that the model does not store, and return them all."""
+        indexes = list(indexes)
+        known = {*(self._names or {}).values(), self._id_field}
+        for index in indexes if self._names else ():
+            for path in index.fields:
+                name = _FIRST_NAME.match(path)
+                if name and name[1] not in known:
+                    alias = (self._names or {}).get(name[1])
+                    advice = f"; write its alias `{alias}`" if alias else ""
+                    problem = f"{self.model.__name__} stores no field `{name[1]}`{advice}"
+                    warn(UserWarning(f"index {index.name!r} has no effect: {problem}"))
+        return indexes
 
     def decode(self, document: Document) -> T:
         found: Any = document
@@ -64,11 +85,13 @@ class DocumentCodec(Generic[T]):
         text = base64.urlsafe_b64encode(cursor).decode().rstrip("=") if cursor else None
         return Page(map(self.decode, documents), text)
 
-    def encode(self, value: Any, id: Id | None, generate_id: Callable[[], str]) -> tuple[str, Any]:
-        """Return the id and the JSON of a document that is about to be written."""
+    def encode(
+        self, value: Any, id: Id | None, generate_id: Callable[[], str], stored: Any = ABSENT
+    ) -> tuple[str, Any]:
+        """Return the id and the JSON of a document that is about to replace `stored`."""
         if not self.model and not self._id_field:
             return generate_id() if id is None else id_text(id), value
-        fields = json.loads(_json.encode_document(_json.typed(value) if self.model else value))
+        fields = self._json_of(self._aliased(value))
         if not isinstance(fields, dict):
             raise InvalidError(f"a document is a JSON object, not {type(value).__name__}")
         own = fields.get(self._id_field)
@@ -80,29 +103,82 @@ class DocumentCodec(Generic[T]):
         if self._id_field:
             fields[self._id_field] = own if isinstance(own, int) else text
         # A document that cannot be read back would fail every query that finds it.
-        _check_read_back(self.model, value, self.decode(Document(fields, text)))
+        read = self.decode(Document(fields, text))
+        _check_read_back(self.model, value, read)
+        if self.model and not (type(read) is type(value) and same(read, value)):
+            # A value that only the dict could express, such as a secret, stays as it is.
+            with suppress(InvalidError):
+                fields = self._as_meant(fields, text, stored, read)
         return text, fields
+
+    def _as_meant(self, fields: Any, id: str, stored: Any, read: T) -> Any:
+        """Convert "7" to 7 if the model does, because indexes and queries see what is stored."""
+        meant = self._json_of(read)
+        exact = converted(fields, stored, meant)
+        if self._id_field:
+            exact[self._id_field] = fields[self._id_field]
+        # A validator may change a value again at each read.
+        return exact if same(exact, fields) or self._reads_as(exact, id, meant, fields) else fields
+
+    def _json_of(self, value: Any) -> Any:
+        return json.loads(_json.encode_document(_json.typed(value) if self.model else value))
+
+    def _aliased(self, value: Any) -> Any:
+        """Give the fields of a dict the names under which the model stores them."""
+        if not self._names or not isinstance(value, Mapping):
+            return value
+        taken = {*self._names.values()}
+        alias = {name: it for name, it in self._names.items() if name not in taken}
+        return {
+            alias[name] if name in alias and alias[name] not in value else name: item
+            for name, item in value.items()
+        }
+
+    def _reads_as(self, fields: Any, id: str, wanted: Any, names: Iterable[str]) -> bool:
+        """Return whether the model reads some of the fields of a document as `wanted` has them."""
+        try:
+            read = self._json_of(self.decode(Document(fields, id)))
+        except InvalidError:
+            return False
+        return all(same(read.get(name), wanted.get(name)) for name in names)
 
     def changed(self, stored: Document, change: Callable[[T], T | None]) -> Document:
         value = self.decode(stored)
-        known = self._revised(stored, value).keys() if self.model else set(stored)
+        before = self._json_of(value) if self.model else None
         result = change(value)
         if result is not None and not (self.model and isinstance(result, type(value))):
             raise TypeError("`change` must modify the document in place, and return None")
         revised = self._revised(stored, value if result is None else result)
-        if self.model:
-            # Another version of the application may have added fields.
-            revised.update({name: stored[name] for name in stored.keys() - known})
-        return revised
+        return (
+            Document(self._keeping_unknown(stored, before, revised), stored.id)
+            if self.model
+            else revised
+        )
+
+    def _keeping_unknown(self, stored: Document, before: Any, after: Document) -> Any:
+        """Add the fields that another version of the application has written, at any depth."""
+        kept = merged(stored, before, after)
+        if same(kept, after):
+            return after
+        wanted = self._json_of(self.decode(after))
+        if self._reads_as(kept, stored.id, wanted, wanted):
+            return kept
+        # The model reads some of them under another name, so they would undo the change.
+        return after | {
+            name: value
+            for name, value in kept.items()
+            if self._reads_as(after | {name: value}, stored.id, wanted, wanted)
+        }
 
     def patched(self, stored: Document, patch: Mapping[str, Any] | list[Any]) -> Document:
-        fields = _native.Collection.patched(stored, _json.typed(patch) if self.model else patch)
+        patch = _json.typed(self._aliased(patch)) if self.model else patch
+        fields = _native.Collection.patched(stored, patch)
         if not isinstance(fields, dict):
             raise InvalidError("the patched document is not a JSON object")
         return self._revised(stored, fields)
 
     def _revised(self, stored: Document, value: Any) -> Document:
-        return Document(self.encode(value, stored.id, str)[1], stored.id)
+        return Document(self.encode(value, stored.id, str, stored)[1], stored.id)
 
 
 def id_text(id: Id) -> str:

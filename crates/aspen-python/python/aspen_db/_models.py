@@ -120,6 +120,18 @@ def id_field_of(model: Any) -> str | None:
     return "id" if "id" in getattr(model, "__dataclass_fields__", ()) else None
 
 
+def stored_names(model: Any) -> dict[str, str] | None:
+    """Map a model's field names to those in its JSON. Return None if that may have any others."""
+    if dataclasses.is_dataclass(model):
+        return {name: name for name in _field_names(model)}
+    if not is_pydantic(model) or model.model_config.get("extra") == "allow":
+        return None
+    if model.__pydantic_root_model__ or model.__pydantic_decorators__.model_serializers:
+        return None
+    fields = model.model_fields
+    return {name: fields[name].serialization_alias or name for name in _field_names(model)}
+
+
 def _named(annotation: Any, value: Any) -> Any:
     """Convert a value to a type that the application has defined."""
     kind = typing.get_origin(annotation) or annotation

@@ -317,8 +317,10 @@ class Database:
             placement: "local" keeps the collection in one shard, and is the default. "local:N"
                 spreads it over N partitions, and "global" over all shards. It cannot be changed.
         """
-        call = _native.Collection.open(self._handle, name, list(indexes), schema, placement)
-        return Collection(self._handle, call.wait(), DocumentCodec(model, id_field))
+        codec: DocumentCodec[Any] = DocumentCodec(model, id_field)
+        checked = codec.check_indexes(indexes)
+        call = _native.Collection.open(self._handle, name, checked, schema, placement)
+        return Collection(self._handle, call.wait(), codec)
 
     def collection_names(self) -> list[str]:
         """Return the names of the collections, in order."""

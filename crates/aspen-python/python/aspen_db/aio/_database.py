@@ -244,8 +244,10 @@ class Database:
         schema: dict[str, Any] | None = None,
         placement: str | None = None,
     ) -> Collection[Any]:
-        call = _native.Collection.open(self._handle, name, list(indexes), schema, placement)
-        return Collection(self._handle, await wait(call), DocumentCodec(model, id_field))
+        codec: DocumentCodec[Any] = DocumentCodec(model, id_field)
+        checked = codec.check_indexes(indexes)
+        call = _native.Collection.open(self._handle, name, checked, schema, placement)
+        return Collection(self._handle, await wait(call), codec)
 
     async def collection_names(self) -> list[str]:
         return await wait(self._handle.collection_names())
