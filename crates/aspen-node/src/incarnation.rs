@@ -54,7 +54,8 @@ pub struct Acquaintances {
 }
 
 impl Acquaintances {
-    pub(crate) fn is_refused(&self) -> bool {
+    /// Returns whether a peer has refused this directory.
+    pub fn is_refused(&self) -> bool {
         self.refused_by.is_some()
     }
 

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 
 use super::account::DiskCharge;
 use super::cost::{Cost, Effect};
-use super::{DiskGuard, DiskLevel};
+use super::{DiskGuard, DiskLevel, SHORT_CHECK_INTERVAL};
 
 /// With more room, any one delete fits, so its keys are not counted first.
 const AMPLE_ROOM_BYTES: i64 = 8 << 30;
@@ -52,6 +52,10 @@ impl<'a> DiskAdmission<'a> {
         }
         let mut charge = account.try_charge(&cost);
         if charge.is_none() && !std::mem::replace(&mut self.has_settled, true) {
+            if cost.effect == Effect::Grows && self.group.metrics().voters.len() > 1 {
+                // The followers owe as much, and settle only at their next check.
+                runtime::sleep(SHORT_CHECK_INTERVAL).await;
+            }
             Box::pin(self.guard.settle(self.host)).await;
             charge = account.try_charge(&cost);
         }
