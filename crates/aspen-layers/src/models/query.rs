@@ -24,6 +24,7 @@ mod find;
 mod hints;
 mod interval;
 mod matching;
+mod merge;
 mod ordering;
 mod plan;
 mod planner;

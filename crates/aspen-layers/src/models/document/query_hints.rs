@@ -1,11 +1,13 @@
 //! Prepares a collection's records for one query.
 
 use aspen_core::runtime::boxed;
+use aspen_txn::TransactionError;
 
 use super::codec::DocumentCodec;
 use super::field::ID_PATH;
+use super::metadata::Metadata;
 use super::{Collection, DocumentError};
-use crate::index::{self, Intent, Reader};
+use crate::index::{self, Catalog, Intent, Reader};
 use crate::models::document_layout::integer_of;
 use crate::models::field_list::FieldList;
 use crate::query::{Order, Predicate, Query, QueryError, QueryHints, Test, field};
@@ -63,10 +65,8 @@ impl Collection {
         if tests.is_empty() && !query.order.iter().any(is_id) {
             return Ok(());
         }
-        // In a transaction, this read conflicts with the first document whose field differs.
-        let stored = reader.get_many(&[FieldList::key(self.subspace())?]).await;
-        let stored = stored.map_err(QueryError::from)?.pop().flatten();
-        let Some(list) = stored.and_then(FieldList::decode) else { return Ok(()) };
+        let catalogs = hints.catalogs.as_deref().unwrap_or_default();
+        let Some(list) = self.field_list(reader, catalogs).await? else { return Ok(()) };
         hints.implied = tests.into_iter().filter_map(|test| implied(test, &list)).collect();
         if !list.differs_from_id && !list.names().is_empty() {
             let by_id = |order: &Order| match is_id(order) {
@@ -76,6 +76,29 @@ impl Collection {
             hints.order = Some(query.order.iter().map(by_id).collect());
         }
         Ok(())
+    }
+
+    /// Returns a list that covers every document in the state that has these catalogs.
+    async fn field_list(
+        &self,
+        reader: &Reader,
+        catalogs: &[Catalog],
+    ) -> Result<Option<FieldList>, DocumentError> {
+        let keys = [FieldList::key(self.subspace())?, Metadata::key(self.subspace())?];
+        // In a transaction, this read conflicts with the first document whose field differs.
+        let stored = match reader.get_many(&keys[..1]).await {
+            // A snapshot of the partitions need not include the list, which only grows within a
+            // generation.
+            Err(TransactionError::Invalid(_)) if matches!(reader, Reader::Snapshot(_)) => {
+                let mut newest = self.database().run(async |tx| tx.get_many(&keys).await).await?;
+                let metadata = Metadata::from_stored(self.subspace(), newest.pop().flatten()).ok();
+                let generation = metadata.map(|metadata| metadata.generation);
+                let is_same = catalogs.iter().all(|it| Some(it.generation) == generation);
+                newest.pop().flatten().filter(|_| is_same)
+            }
+            stored => stored.map_err(QueryError::from)?.pop().flatten(),
+        };
+        Ok(stored.and_then(FieldList::decode))
     }
 }
 

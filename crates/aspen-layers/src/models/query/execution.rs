@@ -1,6 +1,7 @@
 //! Execution of query plans.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::iter::repeat_n;
 use std::sync::Arc;
 
 use aspen_core::{Key, Value};
@@ -13,7 +14,7 @@ use super::candidates::{Candidate, Content, Source, Stream};
 use super::matching::follows_from;
 use super::plan::{Choice, IndexAccess, PlannedAccess};
 use super::slow_log::QueryWork;
-use super::{Order, Predicate, Query, QueryError};
+use super::{ORDER_FIELDS_MAX, Order, Predicate, Query, QueryError};
 use crate::index::{Codec, CollectionInner, IndexError, Reader, display_key, field_values, packed};
 use crate::tuple::{self, Element, Tuple};
 
@@ -59,7 +60,7 @@ pub(crate) struct Execution<C: Codec> {
 
 impl<C: Codec> Drop for Execution<C> {
     fn drop(&mut self) {
-        self.work.log_if_slow(&self.inner.subspace, &self.query, &self.choice);
+        self.work.log_if_slow(&self.inner, &self.query, &self.choice);
     }
 }
 
@@ -268,7 +269,9 @@ impl<C: Codec> Execution<C> {
                 return Err(QueryError::OrderOfSeveral { key, path: path.clone(), count });
             }
             let value = values.pop().unwrap_or(Element::Null);
-            append(&mut bytes, &value, *is_descending)?;
+            let precedes_descending =
+                self.query.order.get(number + 1).is_some_and(|next| next.is_descending);
+            append(&mut bytes, &value, *is_descending, precedes_descending)?;
             if number < self.choice.access.order().fields {
                 presorted = bytes.len();
             }
@@ -356,9 +359,22 @@ impl<C: Codec> LookUp<C> {
 }
 
 /// Appends a value so that the bytes sort in the order of the values, or in reverse.
-fn append(bytes: &mut Vec<u8>, value: &Element, is_descending: bool) -> Result<(), QueryError> {
+fn append(
+    bytes: &mut Vec<u8>,
+    value: &Element,
+    is_descending: bool,
+    precedes_descending: bool,
+) -> Result<(), QueryError> {
     let packed = tuple::pack(&(value,)).map_err(IndexError::from)?;
     match is_descending {
+        // Descending nulls are bytes 0xff, which would look like an escaped zero in a longer
+        // string. So the escape is made longer than any run of them.
+        false if precedes_descending && matches!(value, Element::String(_) | Element::Bytes(_)) => {
+            for (at, byte) in packed.iter().enumerate() {
+                let is_escape = packed[..=at].ends_with(&[0, 0xff]);
+                bytes.extend(repeat_n(byte, if is_escape { 2 * ORDER_FIELDS_MAX } else { 1 }));
+            }
+        }
         false => bytes.extend(packed),
         true => {
             bytes.extend(packed.iter().map(|byte| !byte));

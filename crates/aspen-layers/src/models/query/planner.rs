@@ -1,17 +1,17 @@
 //! Cost-based query planner.
 
+mod estimates;
+
 use std::sync::Arc;
 
-use aspen_core::{InvalidRequest, KeyRange};
+use aspen_core::InvalidRequest;
 
 use super::matching::{IndexMatch, as_list};
 use super::ordering::IndexOrder;
 use super::plan::{Choice, IndexAccess, Plan, PlannedAccess};
 use super::route::Route;
 use super::{IndexPath, ORDER_FIELDS_MAX, Predicate, Query, QueryError};
-use crate::index::{
-    Codec, Collection, Column, IndexDefinition, IndexState, PlannerStatistics, Reader,
-};
+use crate::index::{Codec, Collection, IndexDefinition, IndexState, PlannerStatistics, Reader};
 
 /// Costs relative to reading one entry in a scan: a record in a scan, a record looked up by its
 /// key, the start of a range, a sorted record. They are weights and not times: only the ranking of
@@ -23,10 +23,6 @@ const SORT_COST: f64 = 0.5;
 
 /// The most indexes that are intersected: a third one seldom saves more than it costs.
 const INTERSECTED_MAX: usize = 2;
-
-/// The assumed selectivity of a condition without statistics: the fraction of records that match.
-const EQUALITY_SELECTIVITY: f64 = 0.01;
-const RANGE_SELECTIVITY: f64 = 0.1;
 
 /// The assumed number of records if it is unknown.
 const RECORDS_UNKNOWN: f64 = 1_000.0;
@@ -123,7 +119,8 @@ impl<C: Codec> Planner<'_, C> {
         let usable = self.usable(&conjuncts)?;
         let rows = self.rows(&usable);
         let mut choices = Vec::from_iter(hints.index.is_none().then(|| self.scan(rows)));
-        choices.extend(usable.iter().filter_map(|index| self.index(index, rows)));
+        let may_be_rare = usable.iter().any(|index| self.may_find_few(index));
+        choices.extend(usable.iter().filter_map(|index| self.index(index, rows, may_be_rare)));
         choices.extend(self.intersection(&usable));
         choices.extend(self.union(&conjuncts)?);
         if let Some(name) = hints.index.as_ref().filter(|_| choices.is_empty()) {
@@ -186,70 +183,6 @@ impl<C: Codec> Planner<'_, C> {
         self.collection.inner.definition(at)
     }
 
-    /// The estimated number of entries in the ranges.
-    fn entries(&self, definition: Option<usize>, numbers: &[u32], found: &IndexMatch) -> f64 {
-        let parts = numbers.len() as f64;
-        let of_partition = numbers.iter().enumerate().map(|(partition, number)| {
-            let records = match self.statistics.records.get(partition) {
-                Some(0) | None => self.records / parts,
-                Some(records) => *records as f64,
-            };
-            match definition.and(self.statistics.indexes.get(&(partition, *number))) {
-                Some(statistics) => {
-                    let growth = match statistics.records {
-                        0 => 1.0,
-                        before => (records / before as f64).max(0.1),
-                    };
-                    let selectivity = |range: &KeyRange| statistics.selectivity(range, found.fixed);
-                    let selectivity: f64 = found.ranges.iter().map(selectivity).sum();
-                    statistics.entries as f64 * growth * selectivity.min(1.0)
-                }
-                None => records * self.default_selectivity(definition, found),
-            }
-        });
-        let (own, key) = (self.definition(definition).columns.len(), self.key_columns());
-        match definition.is_some() && !key.is_empty() && found.fixed == own + key.len() {
-            true => found.ranges.len() as f64,
-            false => of_partition.sum(),
-        }
-    }
-
-    fn key_columns(&self) -> &[Column] {
-        &self.collection.inner.primary.columns
-    }
-
-    /// The assumed fraction of entries in the ranges, for an index without statistics.
-    fn default_selectivity(&self, definition: Option<usize>, found: &IndexMatch) -> f64 {
-        let index = self.definition(definition);
-        let one = 1.0 / self.records;
-        if index.is_unique() && found.fixed == index.columns().len() {
-            return one * found.ranges.len() as f64;
-        }
-        let narrowed = found.conditions.len() > found.fixed;
-        let of_range = if narrowed { RANGE_SELECTIVITY } else { 1.0 };
-        let of_values = EQUALITY_SELECTIVITY.powi(i32::try_from(found.fixed).unwrap_or(i32::MAX));
-        (of_values * of_range).max(one) * found.ranges.len() as f64
-    }
-
-    /// The estimated number of matching records: at most the entries in the most selective index.
-    fn rows(&self, usable: &[UsableIndex]) -> f64 {
-        let narrowing = usable.iter().filter(|index| !index.found.conditions.is_empty());
-        let best = narrowing.map(|index| index.entries).fold(f64::INFINITY, f64::min);
-        match (best.is_finite(), &self.query.filter) {
-            (true, _) => best.min(self.records),
-            (false, Predicate::Everything) => self.records,
-            (false, _) => self.records * RANGE_SELECTIVITY,
-        }
-    }
-
-    /// The fraction of the candidates that has to be read, given the query's limit.
-    fn fraction_read(&self, rows: f64, sorts: bool) -> f64 {
-        match self.query.limit {
-            Some(limit) if !sorts => (limit as f64 / rows.max(1.0)).min(1.0),
-            _ => 1.0,
-        }
-    }
-
     fn scan(&self, rows: f64) -> Choice {
         let sorts = !self.query.order.is_empty();
         let sorted = if sorts { rows * SORT_COST } else { 0.0 };
@@ -258,7 +191,7 @@ impl<C: Codec> Planner<'_, C> {
         Choice { access: PlannedAccess::Scan { records: self.records }, sorts, cost }
     }
 
-    fn index(&self, index: &UsableIndex, rows: f64) -> Option<Choice> {
+    fn index(&self, index: &UsableIndex, rows: f64, may_be_rare: bool) -> Option<Choice> {
         let definition = self.definition(index.definition);
         let order = self.order(index);
         let sorts = order.fields < self.query.order.len();
@@ -280,6 +213,8 @@ impl<C: Codec> Planner<'_, C> {
             Some(_) => 1.0 + FETCH_COST,
         };
         let fraction = match sorts && stops_early {
+            // In the order of the keys, a few matches can be anywhere.
+            _ if may_be_rare && index.definition.is_none() => 1.0,
             true => (self.fraction_read(rows, false) + self.tied_fraction(index, order)).min(1.0),
             false => self.fraction_read(rows, sorts),
         };
@@ -302,24 +237,6 @@ impl<C: Codec> Planner<'_, C> {
             false if self.query.limit.is_none() => IndexOrder::default(),
             _ => order,
         }
-    }
-
-    /// The estimated fraction of the entries in the ranges that are equal in the ordered columns.
-    fn tied_fraction(&self, index: &UsableIndex, order: IndexOrder) -> f64 {
-        let skipped = order.merged_after.max(index.found.single);
-        let columns = self.definition(index.definition).columns();
-        let is_ordered = |column: &&Column| {
-            self.query.order[..order.fields].iter().any(|field| field.path == column.path)
-        };
-        let last = skipped + columns.iter().skip(skipped).take_while(is_ordered).count();
-        if last == skipped {
-            return 1.0;
-        }
-        let statistics = index.definition.and(self.statistics.indexes.get(&(0, index.numbers[0])));
-        let values = statistics.and_then(|statistics| statistics.distinct.get(last - 1));
-        values.map_or(EQUALITY_SELECTIVITY, |values| {
-            self.records / (*values).max(1) as f64 / index.entries.max(1.0)
-        })
     }
 
     fn range_cost(&self, index: &UsableIndex) -> f64 {

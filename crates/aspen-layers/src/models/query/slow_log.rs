@@ -7,7 +7,7 @@ use aspen_core::trace::SlowQuery;
 
 use super::plan::Choice;
 use super::{Predicate, Query, Test};
-use crate::subspace::Subspace;
+use crate::index::{Codec, CollectionInner, IndexDefinition};
 
 /// The work of one query so far.
 #[derive(Default)]
@@ -30,7 +30,12 @@ impl QueryWork {
         self.returned.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn log_if_slow(&self, subspace: &Subspace, query: &Query, choice: &Choice) {
+    pub(crate) fn log_if_slow<C: Codec>(
+        &self,
+        collection: &CollectionInner<C>,
+        query: &Query,
+        choice: &Choice,
+    ) {
         let [read, returned] = [&self.read, &self.returned].map(|it| it.load(Ordering::Relaxed));
         let Some(slow) = SlowQuery::of(read, returned) else { return };
         let indexes = choice.access.indexes().into_iter().map(|access| &access.path.index[..]);
@@ -39,13 +44,24 @@ impl QueryWork {
             names => format!("index {names}"),
         };
         plan += if choice.sorts { ", sorted in memory" } else { "" };
-        let name = self.collection.as_deref().map_or_else(|| subspace.described(), str::to_owned);
-        slow.log(&name, &plan, &helpful_fields(query));
+        let name = self
+            .collection
+            .as_deref()
+            .map_or_else(|| collection.subspace.described(), str::to_owned);
+        let mut helpful = helpful_fields(query, collection.codec.key_fields());
+        let is_known = |index: &IndexDefinition<C>| {
+            index.columns.iter().map(|it| &it.path[..]).take(helpful.len()).eq(helpful.clone())
+        };
+        if collection.indexes.iter().any(is_known) {
+            helpful.clear();
+        }
+        slow.log(&name, &plan, &helpful);
     }
 }
 
 /// Returns the fields of an index for a query: its equalities, and then its order or one range.
-fn helpful_fields(query: &Query) -> Vec<&str> {
+/// Every index ends with the `key`.
+fn helpful_fields<'a>(query: &'a Query, key: &[&str]) -> Vec<&'a str> {
     let tested = |is_equality: bool| {
         query.filter.conjuncts().iter().filter_map(move |conjunct| match conjunct {
             Predicate::Field { path, test } if matches!(test, Test::In(_)) == is_equality => {
@@ -55,6 +71,7 @@ fn helpful_fields(query: &Query) -> Vec<&str> {
         })
     };
     let ordered = query.order.iter().map(|order| order.path.as_str());
-    let range = tested(false).take(usize::from(query.order.is_empty()));
+    let ordered = Vec::from_iter(ordered.take_while(|path| !key.contains(path)));
+    let range = tested(false).filter(|it| !key.contains(it)).take(usize::from(ordered.is_empty()));
     tested(true).chain(ordered).chain(range).collect()
 }

@@ -3,7 +3,8 @@
 use std::cmp::Ordering;
 
 use aspen_layers::document::{
-    Collection, CollectionOptions, DocumentError, DocumentIndex, FieldPath, element, filter,
+    Collection, CollectionOptions, Collections, DocumentError, DocumentIndex, FieldPath, element,
+    filter,
 };
 use aspen_layers::index::Placement;
 use aspen_layers::query::{Cursor, Query, QueryError};
@@ -168,4 +169,29 @@ async fn a_handle_that_only_reads_uses_a_new_index() {
     assert_eq!(reader.explain(&snapshot, query.clone()).await.unwrap().indexes(), ["n"]);
     let found: Vec<_> = reader.find(&snapshot, query).await.unwrap().try_collect().await.unwrap();
     assert_eq!(found.len(), 1);
+}
+
+/// A regression test: a snapshot of several partitions does not include the list of fields.
+#[tokio::test]
+async fn the_field_named_id_is_searched_with_any_placement() {
+    for placement in [Placement::default(), Placement::Local { partitions: 3 }, Placement::Global] {
+        let (database, options) = (sharded().1, CollectionOptions::default().placement(placement));
+        let documents = Collections::default().create(&database, ["c"], options).await.unwrap();
+        let insert = async |tx| documents.insert(&tx, &id("k"), &json!({"id": "k"})).await;
+        database.run(insert).await.unwrap();
+        let (snapshot, query) =
+            (documents.snapshot().await.unwrap(), filter(r#"id = "k""#).unwrap());
+        assert_eq!(documents.explain(&snapshot, query.clone()).await.unwrap().indexes(), ["@id"]);
+        assert_eq!(in_pages(&documents, &query.into()).await.unwrap(), ["k"]);
+    }
+}
+
+#[tokio::test]
+async fn a_zero_byte_sorts_after_a_shorter_string_whatever_follows() {
+    let documents = collection(&store().1, CollectionOptions::default()).await;
+    let all = [("1", "a"), ("2", "a\0"), ("3", "a\0\0"), ("4", "a\0b"), ("5", "ab")];
+    let all = all.map(|(name, text)| (id(name), json!({"a": text})));
+    documents.database().run(async |tx| documents.insert_many(&tx, &all).await).await.unwrap();
+    let query = Query::all().ascending("a").descending("m").descending("n");
+    assert_eq!(in_pages(&documents, &query).await.unwrap(), ["1", "2", "3", "4", "5"]);
 }

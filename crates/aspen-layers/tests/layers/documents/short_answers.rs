@@ -86,6 +86,7 @@ async fn ten_times_the_documents_cost_the_same() {
         (r#"id starts with "00001""#, "", 10),
         ("created >= 0", "-@id", 20),
         ("created >= 0", "-id", 20),
+        (r#"state = "open" and created >= 4 and created < 9"#, "-@id", 10),
         (r#"state = "open""#, "-created -@id", 20),
         (r#"state = "open""#, "-created @id", 20),
         (r#"state in ["open", "pending"]"#, "-created", 20),

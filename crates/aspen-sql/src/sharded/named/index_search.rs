@@ -96,6 +96,9 @@ pub(super) fn search(
     conditions: &Conditions,
     required: &[usize],
 ) -> Result<Option<Vec<Key>>, Failure> {
+    if table.index_usage.lock().is_spent(table)? {
+        return Ok(None);
+    }
     let is_required = |column: &usize| required.is_empty() || required.contains(column);
     let mut race = IndexRace::new(table, conditions, is_required)?;
     if race.0.iter().all(|reader| Some(reader.index) == table.primary_index()) {
@@ -103,9 +106,6 @@ pub(super) fn search(
     }
     {
         let mut usage = table.index_usage.lock();
-        if usage.is_spent(table)? {
-            return Ok(None);
-        }
         usage.searches += 1;
         usage.reserve.get_or_insert_with(|| table.session.stop.remaining() * 3 / 4);
     }

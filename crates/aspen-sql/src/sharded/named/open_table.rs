@@ -94,7 +94,12 @@ impl OpenTable {
         let work = self.work.lock();
         let Some(slow) = SlowQuery::of(work.rows_read, returned) else { return };
         let columns = self.columns();
-        let helpful = work.helpful.iter().filter_map(|column| Some(&columns.get(*column)?.0[..]));
+        let is_new = !self.indexes.iter().any(|(_, columns)| columns.starts_with(&work.helpful));
+        let helpful = work
+            .helpful
+            .iter()
+            .filter(|_| is_new)
+            .filter_map(|column| Some(&columns.get(*column)?.0[..]));
         let plan = match work.index {
             Some(index) => format!("SQL, index {}", self.indexes[index].0),
             None => "SQL, scan".to_owned(),
