@@ -21,7 +21,7 @@ use aspen_sharding::placement::{DesiredMembers, MoveRequest};
 use super::wait_for_members::{wait_for_members, wait_for_shard_members};
 use super::{connect_peer, node_reports, status};
 use crate::core::Core;
-use crate::placement::{removal, survey};
+use crate::placement::{ClusterSurvey, removal, survey};
 use crate::registry::{self, ChangeError, Registry};
 use crate::resize;
 
@@ -156,7 +156,7 @@ async fn change_membership(core: &Core, voters: BTreeSet<NodeId>) -> Outcome {
 
 async fn remove_node(core: &Core, node: NodeId) -> Outcome {
     core.require_meta_leader()?;
-    let survey = survey(core).await;
+    let survey = patient_survey(core).await;
     request(core, |registry| {
         // The request may be repeated after a lost answer.
         if registry.removed.contains_key(&node) {
@@ -180,6 +180,22 @@ async fn remove_node(core: &Core, node: NodeId) -> Outcome {
             MEMBERSHIP_TIMEOUT.as_secs()
         )))
     })
+}
+
+/// Gives nodes that have only just started or joined some time to answer.
+async fn patient_survey(core: &Core) -> ClusterSurvey {
+    const PATIENCE: Duration = Duration::from_secs(2);
+    let began = runtime::now();
+    loop {
+        let survey = survey(core).await;
+        let all_answer =
+            |it: &Registry| it.nodes.keys().all(|node| survey.answering.contains(node));
+        let is_complete = core.latest_registry().await.is_ok_and(|registry| all_answer(&registry));
+        if is_complete || runtime::elapsed(began) >= PATIENCE {
+            return survey;
+        }
+        runtime::sleep(CHECK_EVERY).await;
+    }
 }
 
 async fn wait_until_removed(core: &Core, node: NodeId) -> Result<(), ControlError> {
@@ -287,7 +303,9 @@ fn require_registered(registry: &Registry, node: NodeId) -> Result<(), ControlEr
         return Ok(());
     }
     if registry.removed.contains_key(&node) {
-        let detail = format!("node {node} was removed, and its id is never used again");
+        let detail = format!(
+            "node {node} is not registered: it was removed, and its id is never used again"
+        );
         return Err(ControlError::Invalid(detail));
     }
     let detail = format!(
