@@ -122,7 +122,7 @@ impl<C: Codec> Planner<'_, C> {
         let may_be_rare = usable.iter().any(|index| self.may_find_few(index));
         choices.extend(usable.iter().filter_map(|index| self.index(index, rows, may_be_rare)));
         choices.extend(self.intersection(&usable));
-        choices.extend(self.union(&conjuncts)?);
+        choices.extend(self.union(&conjuncts[..self.query.filter.conjuncts().len()])?);
         if let Some(name) = hints.index.as_ref().filter(|_| choices.is_empty()) {
             return Err(self.refusal(name).into());
         }
