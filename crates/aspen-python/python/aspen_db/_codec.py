@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import json
-import re
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Generic
@@ -12,13 +11,13 @@ from uuid import UUID
 
 from aspen_db import _json, _native
 from aspen_db._merging import ABSENT, converted, merged, same
-from aspen_db._models import MISMATCH, build, id_field_of, require_preserved, stored_names
+from aspen_db._models import MISMATCH, build, id_field_of, require_preserved
+from aspen_db._patches import Renaming
 from aspen_db._query import Index
 from aspen_db._scope import warn
+from aspen_db._translation import Translation
 from aspen_db._types import Document, Id, Page, T
 from aspen_db.errors import InvalidError
-
-_FIRST_NAME = re.compile(r"(?:\$\.)?([\w-]+)")
 
 
 class TableCodec(Generic[T]):
@@ -55,20 +54,16 @@ class DocumentCodec(Generic[T]):
         self.model = model
         self._id_field = id_field or id_field_of(model)
         self.fills_id = self._id_field == "id"
-        self._names = stored_names(model)
+        self.translation = Translation(model, self._id_field)
 
     def check_indexes(self, indexes: Iterable[Index]) -> list[Index]:
         """Warn about each index on a field that the model does not store, and return them all."""
         indexes = list(indexes)
-        known = {*(self._names or {}).values(), self._id_field}
-        for index in indexes if self._names else ():
-            for path in index.fields:
-                name = _FIRST_NAME.match(path)
-                if name and name[1] not in known:
-                    alias = (self._names or {}).get(name[1])
-                    advice = f"; write its alias `{alias}`" if alias else ""
-                    problem = f"{self.model.__name__} stores no field `{name[1]}`{advice}"
-                    warn(UserWarning(f"index {index.name!r} has no effect: {problem}"))
+        self.translation.declare(indexes)
+        for index, stored in zip(indexes, self.translation.indexes, strict=True):
+            if index != stored:
+                advice = ", ".join(f"alias `{path}`" for path in stored.fields)
+                warn(UserWarning(f"index {index.name!r} has no effect: write {advice}"))
         return indexes
 
     def decode(self, document: Document) -> T:
@@ -91,7 +86,7 @@ class DocumentCodec(Generic[T]):
         """Return the id and the JSON of a document that is about to replace `stored`."""
         if not self.model and not self._id_field:
             return generate_id() if id is None else id_text(id), value
-        fields = self._json_of(self._aliased(value))
+        fields = self._json_of(Renaming().value(self.translation.shape, value))
         if not isinstance(fields, dict):
             raise InvalidError(f"a document is a JSON object, not {type(value).__name__}")
         own = fields.get(self._id_field)
@@ -122,17 +117,6 @@ class DocumentCodec(Generic[T]):
 
     def _json_of(self, value: Any) -> Any:
         return json.loads(_json.encode_document(_json.typed(value) if self.model else value))
-
-    def _aliased(self, value: Any) -> Any:
-        """Give the fields of a dict the names under which the model stores them."""
-        if not self._names or not isinstance(value, Mapping):
-            return value
-        taken = {*self._names.values()}
-        alias = {name: it for name, it in self._names.items() if name not in taken}
-        return {
-            alias[name] if name in alias and alias[name] not in value else name: item
-            for name, item in value.items()
-        }
 
     def _reads_as(self, fields: Any, id: str, wanted: Any, names: Iterable[str]) -> bool:
         """Return whether the model reads some of the fields of a document as `wanted` has them."""
@@ -170,8 +154,23 @@ class DocumentCodec(Generic[T]):
             if self._reads_as(after | {name: value}, stored.id, wanted, wanted)
         }
 
+    def patch(self, patch: Mapping[str, Any] | list[Any], *, converts: bool = True) -> Any:
+        """Return a patch as the native module takes it: with stored names and, by type, values."""
+        if not self.model:
+            return patch
+
+        def unknown(path: str) -> None:
+            if path.removeprefix("/") != self._id_field:
+                self.translation.warn_of_unknown(path, "patch")
+
+        renaming, shape = Renaming(unknown, converts), self.translation.shape
+        if isinstance(patch, list | tuple):
+            return _json.typed([renaming.operation(shape, operation) for operation in patch])
+        return _json.typed(renaming.value(shape, patch))
+
     def patched(self, stored: Document, patch: Mapping[str, Any] | list[Any]) -> Document:
-        patch = _json.typed(self._aliased(patch)) if self.model else patch
+        # The model converts the result, and its validators expect the values as given.
+        patch = self.patch(patch, converts=False)
         fields = _native.Collection.patched(stored, patch)
         if not isinstance(fields, dict):
             raise InvalidError("the patched document is not a JSON object")

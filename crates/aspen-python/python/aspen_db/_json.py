@@ -39,11 +39,24 @@ def _simplify(value: Any) -> Any:
     if isinstance(value, Enum):
         return value.value
     if is_pydantic(type(value)):
-        options = {"by_alias": True, "round_trip": True}
-        return _merge(value.model_dump(**options), value.model_dump(mode="json", **options))
+        return _dump(value)
     if dataclasses.is_dataclass(type(value)):
         return {part.name: typed(getattr(value, part.name)) for part in dataclasses.fields(value)}
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+
+
+def _dump(instance: Any, **options: Any) -> Any:
+    options |= {"by_alias": True, "round_trip": True}
+    return _merge(instance.model_dump(**options), instance.model_dump(mode="json", **options))
+
+
+def pydantic_field(model: Any, name: str, value: Any) -> Any:
+    """Serialize a value as one field of a pydantic model."""
+    # Unlike `model_construct`, this runs no default factory.
+    instance = model.__new__(model)
+    instance.__setstate__({"__dict__": {name: value}, "__pydantic_fields_set__": {name}})
+    [dumped] = _dump(instance, include={name}, warnings=False).values()
+    return dumped
 
 
 def _decimal(value: Decimal) -> int | float | str:

@@ -20,7 +20,7 @@ from aspen_db._json import is_pydantic
 MISMATCH = (TypeError, ValueError, ArithmeticError)
 
 # For each type, the JSON types that can hold it, and the conversion.
-_SCALARS: dict[object, tuple[tuple[type, ...], abc.Callable[[Any], object]]] = {
+SCALARS: dict[object, tuple[tuple[type, ...], abc.Callable[[Any], object]]] = {
     NoneType: ((NoneType,), lambda _: None),
     bool: ((bool,), bool),
     int: ((int,), int),
@@ -51,8 +51,8 @@ _class_hints = functools.lru_cache(maxsize=1024)(typing.get_type_hints)
 def build(kind: Any, value: Any) -> Any:
     """Convert a JSON value to a type, or raise one of `MISMATCH`."""
     origin, arguments = typing.get_origin(kind) or kind, typing.get_args(kind)
-    if origin in _SCALARS:
-        accepted, convert = _SCALARS[origin]
+    if origin in SCALARS:
+        accepted, convert = SCALARS[origin]
         _require(type(value) in accepted, kind, value)
         return convert(value)
     if origin in (Any, object) or isinstance(origin, TypeVar):
@@ -74,7 +74,7 @@ def build(kind: Any, value: Any) -> Any:
     if origin in (dict, abc.Mapping, abc.MutableMapping):
         _require(isinstance(value, dict), kind, value)
         keys, items = arguments or (Any, Any)
-        return {_key(keys, key): build(items, item) for key, item in value.items()}
+        return {from_text(keys, key): build(items, item) for key, item in value.items()}
     return _named(kind, value)
 
 
@@ -120,18 +120,6 @@ def id_field_of(model: Any) -> str | None:
     return "id" if "id" in getattr(model, "__dataclass_fields__", ()) else None
 
 
-def stored_names(model: Any) -> dict[str, str] | None:
-    """Map a model's field names to those in its JSON. Return None if that may have any others."""
-    if dataclasses.is_dataclass(model):
-        return {name: name for name in _field_names(model)}
-    if not is_pydantic(model) or model.model_config.get("extra") == "allow":
-        return None
-    if model.__pydantic_root_model__ or model.__pydantic_decorators__.model_serializers:
-        return None
-    fields = model.model_fields
-    return {name: fields[name].serialization_alias or name for name in _field_names(model)}
-
-
 def _named(annotation: Any, value: Any) -> Any:
     """Convert a value to a type that the application has defined."""
     kind = typing.get_origin(annotation) or annotation
@@ -165,7 +153,7 @@ def _dataclass(kind: Any, found: dict[str, Any]) -> Any:
 def _fields(kind: Any, value: Any) -> dict[str, Any]:
     _require(isinstance(value, dict), kind, value)
     found = {}
-    for name, hint in _hints(kind).items():
+    for name, hint in hints(kind).items():
         if name in value:
             try:
                 found[name] = build(hint, value[name])
@@ -174,7 +162,7 @@ def _fields(kind: Any, value: Any) -> dict[str, Any]:
     return found
 
 
-def _hints(kind: Any) -> dict[str, Any]:
+def hints(kind: Any) -> dict[str, Any]:
     """Return the types of a class's fields, with the arguments of a generic class filled in."""
     origin: Any = typing.get_origin(kind)
     if origin is None:
@@ -210,7 +198,8 @@ def _one_of(kinds: tuple[Any, ...], value: Any) -> Any:
     raise ValueError("; or ".join(errors))
 
 
-def _key(kind: Any, text: str) -> Any:
+def from_text(kind: Any, text: str) -> Any:
+    """Convert a string, or else the JSON in it, such as the "7" that stands for a key 7."""
     with suppress(*MISMATCH):
         return build(kind, text)
     return build(kind, json.loads(text))

@@ -9,15 +9,17 @@ from aspen_db import _native
 from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.streams import Feed, scan
 from aspen_db._codec import DocumentCodec, decode_cursor, id_text
-from aspen_db._query import Where
+from aspen_db._query import Index, Where
 from aspen_db._scope import warn_if_in_transaction
-from aspen_db._types import D, Document, Id, Page, as_list, several
+from aspen_db._types import D, Document, Id, Page, several
+from aspen_db.errors import InvalidError
 
 
 class _DocumentReads(Generic[D]):
     def __init__(self, native: _native.Collection, codec: DocumentCodec[D]) -> None:
         self._handle = native
         self._codec = codec
+        self._query = codec.translation.query
 
     def get(self, id: Id) -> D | None:
         """Return the document with an id, or None."""
@@ -45,7 +47,7 @@ class _DocumentReads(Generic[D]):
         `order_by` sorts that field in descending order. With `index`, the query uses that index or
         raises InvalidError.
         """
-        cursor = self._using(index).find((where, as_list(order_by), limit))
+        cursor = self._using(index).find(self._query(where, order_by, limit, index))
         return map(self._codec.decode, scan(cursor))
 
     def find_one(
@@ -56,7 +58,7 @@ class _DocumentReads(Generic[D]):
 
     def count(self, where: Where = None, *, index: str | None = None) -> int:
         """Count the matching documents."""
-        return self._using(index).count((where, [], None)).wait()
+        return self._using(index).count(self._query(where, (), None, index)).wait()
 
     def explain(
         self,
@@ -67,7 +69,7 @@ class _DocumentReads(Generic[D]):
         index: str | None = None,
     ) -> str:
         """Describe how `find` would run, and which index it would use."""
-        return self._using(index).explain((where, as_list(order_by), limit)).wait()
+        return self._using(index).explain(self._query(where, order_by, limit, index)).wait()
 
     def _using(self, index: str | None) -> _native.Collection:
         return self._handle if index is None else self._handle.using_index(index)
@@ -165,7 +167,7 @@ class Collection(_Documents[D]):
         query, for as long as history is kept: five minutes by default. With `live`, the cursors
         do not expire, and each page shows the current state.
         """
-        query = where, as_list(order_by), None
+        query = self._query(where, order_by, None, index)
         call = self._using(index).find_page(query, size, decode_cursor(after), live)
         return self._codec.decode_page(*call.wait())
 
@@ -199,3 +201,23 @@ class Collection(_Documents[D]):
 
     def _within(self, tx: _native.Transaction) -> TransactionCollection[D]:
         return TransactionCollection(self._handle.within(tx), self._codec)
+
+
+def open_collection(
+    db: _native.Database,
+    name: str,
+    codec: DocumentCodec[D],
+    indexes: Iterable[Index],
+    schema: dict[str, Any] | None,
+    placement: str | None,
+) -> Collection[D]:
+    codec.translation.declare(indexes)
+    while True:
+        call = _native.Collection.open(db, name, codec.translation.indexes, schema, placement)
+        try:
+            native = call.wait()
+        except InvalidError as error:
+            codec.translation.keep_existing_index(error)
+        else:
+            codec.translation.warn_of_outdated_indexes()
+            return Collection(db, native, codec)

@@ -9,12 +9,13 @@ from weakref import WeakValueDictionary
 
 from aspen_db import _native
 from aspen_db._codec import DocumentCodec, decode_cursor, id_text
-from aspen_db._query import Where
+from aspen_db._query import Index, Where
 from aspen_db._scope import must_await, warn_if_in_transaction
-from aspen_db._types import D, Document, Id, Page, as_list, several
+from aspen_db._types import D, Document, Id, Page, several
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._streams import Feed, Mapped, Scan
+from aspen_db.errors import InvalidError
 
 # A transaction's concurrent updates of one document would overwrite each other.
 _updating: WeakValueDictionary[tuple[_native.Transaction, str], asyncio.Lock]
@@ -25,6 +26,7 @@ class _DocumentReads(Generic[D]):
     def __init__(self, native: _native.Collection, codec: DocumentCodec[D]) -> None:
         self._handle = native
         self._codec = codec
+        self._query = codec.translation.query
 
     async def get(self, id: Id) -> D | None:
         [document] = await self.get_many([id])
@@ -42,7 +44,7 @@ class _DocumentReads(Generic[D]):
         limit: int | None = None,
         index: str | None = None,
     ) -> AsyncIterator[D]:
-        cursor = self._using(index).find((where, as_list(order_by), limit))
+        cursor = self._using(index).find(self._query(where, order_by, limit, index))
         return Mapped(self._codec.decode, Scan(cursor))
 
     async def find_one(
@@ -51,7 +53,7 @@ class _DocumentReads(Generic[D]):
         return await anext(self.find(where, order_by=order_by, limit=1, index=index), None)
 
     async def count(self, where: Where = None, *, index: str | None = None) -> int:
-        return await wait(self._using(index).count((where, [], None)))
+        return await wait(self._using(index).count(self._query(where, (), None, index)))
 
     async def explain(
         self,
@@ -61,7 +63,7 @@ class _DocumentReads(Generic[D]):
         limit: int | None = None,
         index: str | None = None,
     ) -> str:
-        return await wait(self._using(index).explain((where, as_list(order_by), limit)))
+        return await wait(self._using(index).explain(self._query(where, order_by, limit, index)))
 
     def _using(self, index: str | None) -> _native.Collection:
         return self._handle if index is None else self._handle.using_index(index)
@@ -151,7 +153,7 @@ class Collection(_Documents[D]):
         index: str | None = None,
         live: bool = False,
     ) -> Page[D]:
-        query = where, as_list(order_by), None
+        query = self._query(where, order_by, None, index)
         call = self._using(index).find_page(query, size, decode_cursor(after), live)
         return self._codec.decode_page(*await wait(call))
 
@@ -176,3 +178,23 @@ class Collection(_Documents[D]):
         view = TransactionCollection(self._handle.within(tx), self._codec)
         view._tx = tx
         return view
+
+
+async def open_collection(
+    db: _native.Database,
+    name: str,
+    codec: DocumentCodec[D],
+    indexes: Iterable[Index],
+    schema: dict[str, Any] | None,
+    placement: str | None,
+) -> Collection[D]:
+    codec.translation.declare(indexes)
+    while True:
+        call = _native.Collection.open(db, name, codec.translation.indexes, schema, placement)
+        try:
+            native = await wait(call)
+        except InvalidError as error:
+            codec.translation.keep_existing_index(error)
+        else:
+            codec.translation.warn_of_outdated_indexes()
+            return Collection(db, native, codec)
