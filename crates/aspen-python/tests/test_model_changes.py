@@ -38,9 +38,8 @@ def test_a_validator_that_changes_every_read_does_not_change_what_is_stored(db):
 
 
 def test_an_index_on_a_field_that_is_not_stored_warns(db):
-    for path, advice in [("ticket_number", "alias `ticketNumber`"), ("dew.x", "no field `dew`")]:
-        with pytest.warns(UserWarning, match=advice):
-            db.collection(path, model=Ticket, indexes=[Index("once", ["@id", path])])
+    with pytest.warns(UserWarning, match="index 'once': Ticket stores no field `dew`"):
+        db.collection("t", model=Ticket, indexes=[Index("once", ["@id", "dew.x"])])
 
 
 def test_an_update_after_a_rename_takes_effect(db):

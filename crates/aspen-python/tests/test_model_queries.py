@@ -16,7 +16,7 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, NaiveDatetime
 from pydantic.alias_generators import to_camel
 from support import done, listed, transact
 
-from aspen_db import Index, InvalidError, field
+from aspen_db import DuplicateError, Index, InvalidError, field
 
 NOON = datetime(2030, 1, 1, 12, tzinfo=timezone.utc)
 
@@ -66,6 +66,34 @@ async def test_every_query_takes_attribute_names_and_stored_names(either):
         assert await listed(orders.find(order_by=f"-{path}")) == [order(3), order(2), order(1)]
         page = await done(orders.find_page(f"{path} < 3", order_by=f"{path}:desc", size=1))
         assert list(page) == [order(2)]
+
+
+async def test_indexes_take_attribute_names(either):
+    once = Index(
+        "once", "ship_to.zip_code", unique=True, covering="all_lines", only="order_number>0"
+    )
+    orders = await done(either.collection("o", model=Order, indexes=[once]))
+    await done(orders.insert(order(1)))
+    with pytest.raises(DuplicateError):
+        await done(orders.insert(order(1)))
+    assert await done(orders.count("ship_to.zip_code = 1 and order_number > 0", index="once")) == 1
+    stored = Index("once", "shipTo.zipCode", unique=True, covering="allLines", only="orderNumber>0")
+    await done(either.collection("o", indexes=[stored]))
+    with pytest.raises(InvalidError, match="different definition"):
+        await done(either.collection("o", model=Order, indexes=[Index("once", "order_number")]))
+
+
+async def test_an_index_that_was_stored_with_attribute_names_still_opens(either):
+    indexes = [Index("new", "ship_to.zip_code"), Index("old", "order_number", unique=True)]
+    await done(either.collection("o", indexes=indexes[1:]))
+    with pytest.warns(UserWarning, match="index 'old' has no effect: .* call `drop_index`"):
+        orders = await done(either.collection("o", model=Order, indexes=indexes))
+    await done(orders.insert(order(1)))
+    assert await done(orders.count("order_number = 1", index="old")) == 0
+    assert await done(orders.count("ship_to.zip_code = 1", index="new")) == 1
+    await done(orders.drop_index("old"))
+    orders = await done(either.collection("o", model=Order, indexes=indexes))
+    assert await done(orders.count("order_number = 1", index="old")) == 1
 
 
 def test_filter_strings_mean_the_same_with_a_model(db):

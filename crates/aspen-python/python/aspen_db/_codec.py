@@ -13,7 +13,6 @@ from aspen_db import _json, _native
 from aspen_db._merging import ABSENT, converted, merged, same
 from aspen_db._models import MISMATCH, build, id_field_of, require_preserved
 from aspen_db._patches import Renaming
-from aspen_db._query import Index
 from aspen_db._scope import warn
 from aspen_db._translation import Translation
 from aspen_db._types import Document, Id, Page, T
@@ -55,16 +54,6 @@ class DocumentCodec(Generic[T]):
         self._id_field = id_field or id_field_of(model)
         self.fills_id = self._id_field == "id"
         self.translation = Translation(model, self._id_field)
-
-    def check_indexes(self, indexes: Iterable[Index]) -> list[Index]:
-        """Warn about each index on a field that the model does not store, and return them all."""
-        indexes = list(indexes)
-        self.translation.declare(indexes)
-        for index, stored in zip(indexes, self.translation.indexes, strict=True):
-            if index != stored:
-                advice = ", ".join(f"alias `{path}`" for path in stored.fields)
-                warn(UserWarning(f"index {index.name!r} has no effect: write {advice}"))
-        return indexes
 
     def decode(self, document: Document) -> T:
         found: Any = document

@@ -12,7 +12,7 @@ from aspen_db._backups import BackupReport, encode_moment
 from aspen_db._base import in_time, wrap_body
 from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.coordination import Election, Guard, Queue
-from aspen_db._blocking.documents import Collection
+from aspen_db._blocking.documents import Collection, open_collection
 from aspen_db._blocking.snapshot import Snapshot
 from aspen_db._blocking.streams import Feed, scan
 from aspen_db._blocking.table import Table
@@ -318,9 +318,7 @@ class Database:
                 spreads it over N partitions, and "global" over all shards. It cannot be changed.
         """
         codec: DocumentCodec[Any] = DocumentCodec(model, id_field)
-        checked = codec.check_indexes(indexes)
-        call = _native.Collection.open(self._handle, name, checked, schema, placement)
-        return Collection(self._handle, call.wait(), codec)
+        return open_collection(self._handle, name, codec, indexes, schema, placement)
 
     def collection_names(self) -> list[str]:
         """Return the names of the collections, in order."""

@@ -20,7 +20,7 @@ from aspen_db._types import Data, Document, Duration, Path, Rights, Rows, T, sev
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._coordination import Election, Guard, Queue
-from aspen_db.aio._documents import Collection
+from aspen_db.aio._documents import Collection, open_collection
 from aspen_db.aio._snapshot import Snapshot
 from aspen_db.aio._sql import SqlPages
 from aspen_db.aio._streams import Feed, Scan
@@ -245,9 +245,7 @@ class Database:
         placement: str | None = None,
     ) -> Collection[Any]:
         codec: DocumentCodec[Any] = DocumentCodec(model, id_field)
-        checked = codec.check_indexes(indexes)
-        call = _native.Collection.open(self._handle, name, checked, schema, placement)
-        return Collection(self._handle, await wait(call), codec)
+        return await open_collection(self._handle, name, codec, indexes, schema, placement)
 
     async def collection_names(self) -> list[str]:
         return await wait(self._handle.collection_names())
