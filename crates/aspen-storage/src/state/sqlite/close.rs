@@ -62,7 +62,7 @@ impl SqliteStateMachine {
         }
         let unlock = move || {
             let database_lock = core.files.held.release_database();
-            core.applier.lock().disconnect()?;
+            core.applier.lock().disconnect();
             drop(database_lock);
             core.lock.lock().take();
             Ok(())

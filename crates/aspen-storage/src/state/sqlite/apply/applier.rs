@@ -16,7 +16,6 @@ use crate::state::apply::{self, LogBatch, apply_log_batch};
 use crate::state::sqlite::body::ended_leases;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::keep_log_on_close;
-use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::flush::flusher::FlushJob;
 use crate::state::sqlite::head::layers::{FrozenLayer, Head};
@@ -36,7 +35,8 @@ pub(crate) struct ApplyJob {
 pub(crate) struct Applier {
     group: GroupState,
     applied: AppliedState,
-    connection: Connection,
+    /// `None` once the state is closed.
+    connection: Option<Connection>,
     /// Clients whose sessions may differ between the body and `group`.
     touched: BTreeSet<ClientId>,
     /// Clients with a session in the body or in a frozen layer.
@@ -54,13 +54,17 @@ pub(crate) struct Applier {
     failed: Option<String>,
 }
 
+fn connected(connection: &Option<Connection>) -> Result<&Connection, StateError> {
+    connection.as_ref().ok_or_else(crate::state::sqlite::stopped)
+}
+
 impl Applier {
     pub(crate) fn new(group: GroupState, applied: AppliedState, connection: Connection) -> Self {
         let stored = group.sessions.keys().copied().collect();
         Self {
             group,
             applied,
-            connection,
+            connection: Some(connection),
             touched: BTreeSet::new(),
             stored,
             leases: BTreeMap::new(),
@@ -103,7 +107,7 @@ impl Applier {
         core: &StateCore,
         entries: Vec<Entry>,
     ) -> Result<Vec<Vec<Reply>>, StateError> {
-        let mut tables = HeadTables::new(&mut self.group, core, &self.connection);
+        let mut tables = HeadTables::new(&mut self.group, core, connected(&self.connection)?);
         let mut replies = Vec::with_capacity(entries.len());
         for entry in entries {
             let mut answers = Vec::new();
@@ -235,7 +239,7 @@ impl Applier {
             let ended = || self.ended.get(lease).or_else(in_frozen);
             match in_force.or_else(ended) {
                 Some(ttl_ms) => Ok(Some(*ttl_ms)),
-                None => ended_leases::ttl(&self.connection, *lease),
+                None => ended_leases::ttl(connected(&self.connection)?, *lease),
             }
         };
         leases.iter().map(ttl_of).collect()
@@ -251,7 +255,7 @@ impl Applier {
         let Some(count) = self.group.leases.get(&lease).map(|granted| granted.keys) else {
             return Ok(None);
         };
-        let tables = HeadTables::new(&mut self.group, core, &self.connection);
+        let tables = HeadTables::new(&mut self.group, core, connected(&self.connection)?);
         let keys = if keys_max == 0 { Vec::new() } else { tables.leased(lease, keys_max)? };
         Ok(Some(LeasedKeys { count, keys }))
     }
@@ -270,7 +274,7 @@ impl Applier {
         if let Err(held) = held {
             return Ok(Validation::Refused(held.into()));
         }
-        let tables = HeadTables::new(&mut self.group, core, &self.connection);
+        let tables = HeadTables::new(&mut self.group, core, connected(&self.connection)?);
         apply::validate(&tables, reads, 0)
     }
 
@@ -284,7 +288,7 @@ impl Applier {
         let mut faults = Vec::new();
         let counted: Vec<(LeaseId, usize)> =
             self.group.leases.iter().map(|(lease, granted)| (*lease, granted.keys)).collect();
-        let tables = HeadTables::new(&mut self.group, core, &self.connection);
+        let tables = HeadTables::new(&mut self.group, core, connected(&self.connection)?);
         for (lease, keys) in counted {
             let found = tables.leased(lease, usize::MAX)?.len();
             if found != keys {
@@ -301,7 +305,7 @@ impl Applier {
 
     /// Continues on a copy of the body.
     pub(crate) fn reconnect(&mut self, body: Connection) {
-        self.connection = body;
+        self.connection = Some(body);
     }
 
     /// Refuses all further entries.
@@ -316,13 +320,13 @@ impl Applier {
 
     /// Closing the body, as the last to have it open, leaves its write-ahead log as it is.
     pub(crate) fn keep_log_on_close(&self) {
-        keep_log_on_close(&self.connection);
+        self.connection.iter().for_each(keep_log_on_close);
     }
 
-    /// Closes the body. A stopped applier does not use its connection.
-    pub(crate) fn disconnect(&mut self) -> Result<(), StateError> {
-        self.connection = Connection::open_in_memory().map_err(from_sql)?;
-        Ok(())
+    /// Closes the body. Nothing of SQLite may be left for a thread to free later: a process that
+    /// forks after closing would inherit SQLite's global mutex while that thread holds it.
+    pub(crate) fn disconnect(&mut self) {
+        self.connection = None;
     }
 
     /// Whether entries can be applied.

@@ -46,6 +46,19 @@ async fn a_closed_state_comes_back() {
     assert!(matches!(late, Err(StateError::Stopped(_))));
 }
 
+/// SQLite's count is that of the process, which nextest starts for each test.
+#[tokio::test]
+#[allow(unsafe_code, reason = "rusqlite has no interface for SQLite's memory")]
+async fn a_closed_state_has_nothing_left_to_free_in_sqlite() {
+    // SAFETY: the function takes no arguments, and may be called at any time.
+    let used = || unsafe { rusqlite::ffi::sqlite3_memory_used() };
+    let dir = tempfile::tempdir().unwrap();
+    let machine = open(dir.path());
+    assert!(value(&machine, key(1)).await.is_none() && used() > 0);
+    machine.close().await.unwrap();
+    assert_eq!(used(), 0);
+}
+
 #[tokio::test]
 async fn a_closed_state_leaves_the_files_to_their_next_owner() {
     let dir = tempfile::tempdir().unwrap();
