@@ -40,8 +40,8 @@ use futures_util::{Stream, StreamExt};
 use tokio::runtime::Runtime;
 
 use crate::{
-    Change, Error, ErrorKind, Expiry, FeedBatch, FeedPosition, KeyBounds, Result, Rights, Rows,
-    Scan, Watch,
+    Change, Error, ErrorKind, Expiry, FeedBatch, FeedOptions, FeedPosition, KeyBounds, Result,
+    Rights, Rows, Scan, Watch,
 };
 pub use queue::{Message, Queue};
 pub use table::{SnapshotTable, Table, TransactionTable};
@@ -173,6 +173,15 @@ impl Aspen {
         wait(self.0.watch(prefix)).map(Iter)
     }
 
+    /// See [`crate::Aspen::watch_with`].
+    pub fn watch_with(
+        &self,
+        prefix: impl AsRef<[u8]>,
+        options: &FeedOptions,
+    ) -> Result<Iter<Watch<Bytes, Bytes>>> {
+        wait(self.0.watch_with(prefix, options)).map(Iter)
+    }
+
     /// See [`crate::Aspen::watch_after`].
     pub fn watch_after(
         &self,
@@ -302,6 +311,11 @@ impl<K: 'static, V: 'static> Iter<Watch<K, V>> {
     /// See [`Watch::next_batch`].
     pub fn next_batch(&mut self) -> Result<FeedBatch<Change<K, V>>> {
         wait(self.0.next_batch())
+    }
+
+    /// See [`Watch::lag`].
+    pub fn lag(&self) -> Result<u64> {
+        wait(self.0.lag())
     }
 
     /// See [`Watch::position`]. `position` is taken by `Iterator`.

@@ -13,7 +13,7 @@ use aspen_core::{ErrorKind, runtime};
 use aspen_layers::coordination::{CoordinationError, Coordinator};
 
 pub use aspen_layers::coordination::{
-    DeadLetter, MessageId, QueueCounts, QueueOptions, QueueStatus,
+    DeadLetter, MessageId, MessageRef, QueueCounts, QueueOptions, QueueStatus,
 };
 pub use election::{Election, Leadership};
 pub use lock::LockGuard;

@@ -30,8 +30,8 @@
 //! ```
 
 mod batches;
+mod bulk;
 mod feed;
-mod locks;
 mod management;
 mod queries;
 
@@ -41,10 +41,13 @@ use aspen_layers::document::{self as layer, CollectionOptions, Collections, Type
 use aspen_layers::index::{IndexState, Reader};
 use futures_util::{Stream, TryStreamExt, future, stream};
 
-pub use aspen_layers::document::{DocumentError, DocumentId, DocumentIndex, Json, Patch, filter};
+pub use aspen_layers::document::{
+    BulkProgress, DocumentError, DocumentId, DocumentIndex, Json, Patch, filter,
+};
 pub use aspen_layers::index::Placement;
 pub use aspen_layers::query::{Cursor, Explanation, Field, Predicate, Query, field};
 pub use aspen_layers_derive::DbDocumentType as DocumentType;
+pub use bulk::Bulk;
 pub use document_type::*;
 pub use queries::Page;
 
@@ -153,7 +156,8 @@ impl<T: DocumentType + 'static> Collection<T> {
     }
 
     /// Changes a document atomically and returns the result, or `None` if it does not exist.
-    /// `change` runs again after a conflict, and must not change the id.
+    /// `change` runs again after a conflict, and must not change the id. Stored fields that `T`
+    /// does not know are kept, at any depth.
     pub async fn update(
         &self,
         id: impl fmt::Display,
@@ -235,32 +239,14 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
         id: impl fmt::Display,
         change: impl FnOnce(&mut T),
     ) -> Result<Option<T>> {
-        let id = to_id(id)?;
-        let _alone = locks::lock(&self.tx, &id).await;
-        let Some(mut document) = self.documents.get(self.tx.raw(), &id).await? else {
-            return Ok(None);
-        };
-        change(&mut document);
-        if document.id()?.is_some_and(|changed| changed != id) {
-            return Err(Error::invalid(format!("an update cannot change the id of document {id}")));
-        }
-        self.documents.replace(self.tx.raw(), &id, readable(&document)?).await?;
-        Ok(Some(document))
+        let (id, untyped) = (to_id(id)?, self.documents.collection());
+        untyped.modify(self.tx.raw(), &id, |stored| updated(&stored, change)).await
     }
 
     /// Applies a JSON Patch or Merge Patch; see [`Collection::patch`].
     pub async fn patch(&self, id: impl fmt::Display, patch: &Patch) -> Result<Option<T>> {
         let (id, untyped) = (to_id(id)?, self.documents.collection());
-        let _alone = locks::lock(&self.tx, &id).await;
-        let Some(stored) = untyped.get(self.tx.raw(), &id).await? else { return Ok(None) };
-        let json = patch.apply(stored.value()?).map_err(DocumentError::from)?;
-        let document: T = serde_json::from_value(json.clone())
-            .map_err(|error| Error::invalid(format!("cannot patch document {id}: {error}")))?;
-        if document.id()?.is_some_and(|changed| changed != id) {
-            return Err(Error::invalid(format!("a patch cannot change the id of document {id}")));
-        }
-        untyped.replace(self.tx.raw(), &id, &json).await?;
-        Ok(Some(document))
+        untyped.modify(self.tx.raw(), &id, |stored| patched(&stored, patch)).await
     }
 
     /// Deletes a document. Returns whether it existed.
@@ -309,6 +295,32 @@ impl<T> fmt::Debug for SnapshotCollection<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SnapshotCollection").finish_non_exhaustive()
     }
+}
+
+/// Returns the JSON to store, and the document.
+fn updated<T: DocumentType>(
+    stored: &layer::Document,
+    change: impl FnOnce(&mut T),
+) -> Result<(Json, T)> {
+    TypedCollection::changed(stored, |document: &mut T| {
+        change(document);
+        require_same_id(readable(document)?, stored.id(), "an update")
+    })
+}
+
+fn patched<T: DocumentType>(stored: &layer::Document, patch: &Patch) -> Result<(Json, T)> {
+    let (id, json) = (stored.id(), patch.apply(stored.value()?).map_err(DocumentError::from)?);
+    let document = T::deserialize(&json)
+        .map_err(|error| Error::invalid(format!("cannot patch document {id}: {error}")))?;
+    require_same_id(&document, id, "a patch")?;
+    Ok((json, document))
+}
+
+fn require_same_id<T: DocumentType>(document: &T, id: &DocumentId, change: &str) -> Result<()> {
+    if document.id()?.is_some_and(|changed| changed != *id) {
+        return Err(Error::invalid(format!("{change} cannot change the id of document {id}")));
+    }
+    Ok(())
 }
 
 /// Refuses a document that could not be read back.

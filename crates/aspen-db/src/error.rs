@@ -27,6 +27,8 @@ pub struct Error {
     kind: ErrorKind,
     may_have_applied: bool,
     cause: Cause,
+    /// Where a long operation has stopped.
+    place: Option<Box<str>>,
 }
 
 impl Error {
@@ -70,7 +72,7 @@ impl Error {
             ErrorKind::Refresh => ErrorKind::Unavailable,
             kind => kind,
         };
-        Self { kind, may_have_applied: false, cause }
+        Self { kind, may_have_applied: false, cause, place: None }
     }
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
@@ -100,6 +102,11 @@ impl Error {
         matches!(self.downcast_ref(), Some(TransactionError::Compacted { .. }))
     }
 
+    #[cfg(feature = "documents")]
+    pub(crate) fn at(self, place: String) -> Self {
+        Self { place: Some(place.into()), ..self }
+    }
+
     pub(crate) fn applied_if(self, may_have_applied: bool) -> Self {
         Self { may_have_applied, ..self }
     }
@@ -124,7 +131,7 @@ impl fmt::Display for Error {
         if self.is_expired_snapshot() {
             f.write_str(" (the snapshot has expired; start again with a new one)")?;
         }
-        Ok(())
+        self.place.iter().try_for_each(|place| write!(f, " ({place})"))
     }
 }
 
@@ -165,6 +172,7 @@ impl From<FeedError> for Error {
     fn from(error: FeedError) -> Self {
         match error {
             FeedError::Watch(cause) => cause.into(),
+            FeedError::Read(cause) => cause.into(),
             #[cfg(feature = "documents")]
             FeedError::Document(cause) => cause.into(),
             other => Self::new(other.kind(), other),

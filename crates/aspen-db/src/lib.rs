@@ -100,7 +100,7 @@ mod watch;
 pub use aspen_backup::{BackupReport, RestoreReport};
 pub use aspen_core::expiry::Expiry;
 pub use aspen_core::{ClassifiedError, ErrorKind, Rights, SqlParameters, SqlValue};
-pub use aspen_layers::feed::{FeedBatch, FeedPosition};
+pub use aspen_layers::feed::{FeedBatch, FeedOptions, FeedPosition};
 pub use aspen_layers::tuple;
 pub use bytes::Bytes;
 

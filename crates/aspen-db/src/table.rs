@@ -16,8 +16,8 @@ use serde::de::DeserializeOwned;
 use crate::scan::Source;
 use crate::tuple::{PackElement, PackTuple};
 use crate::{
-    AsKey, Aspen, CompositeKey, FeedPosition, KeyBounds, Result, Scan, Snapshot, TableKey,
-    Transaction, Watch,
+    AsKey, Aspen, CompositeKey, FeedOptions, FeedPosition, KeyBounds, Result, Scan, Snapshot,
+    TableKey, Transaction, Watch,
 };
 use codec::TableCodec;
 
@@ -201,12 +201,17 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
 
     /// Watches the table. It delivers every change after this call returns.
     pub async fn watch(&self) -> Result<Watch<K, V>> {
-        Watch::start(&self.db, self.codec.all(), None, self.codec.clone()).await
+        self.watch_with(&FeedOptions::new()).await
+    }
+
+    /// Watches the table with options; see [`Aspen::watch_with`].
+    pub async fn watch_with(&self, options: &FeedOptions) -> Result<Watch<K, V>> {
+        Watch::start(&self.db, self.codec.all(), options, self.codec.clone()).await
     }
 
     /// Resumes a watch of this table; see [`Aspen::watch_after`].
     pub async fn watch_after(&self, position: &FeedPosition) -> Result<Watch<K, V>> {
-        Watch::start(&self.db, self.codec.all(), Some(position), self.codec.clone()).await
+        self.watch_with(&crate::watch::resuming(position)).await
     }
 
     /// Returns the current entries, and every change after that state; see

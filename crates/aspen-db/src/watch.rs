@@ -1,14 +1,15 @@
 //! Streams of changes.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use aspen_core::{KeyRange, WatchChange, WatchEvent};
-use aspen_layers::feed::{Feed, FeedBatch, FeedPosition};
+use aspen_core::{ErrorKind, KeyRange, WatchChange, WatchEvent};
+use aspen_layers::feed::{Feed, FeedBatch, FeedOptions, FeedPosition, FeedSource, FeedStep};
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 
 use crate::bounds::prefix_range;
 use crate::keys::to_key;
@@ -20,6 +21,7 @@ use crate::{Aspen, Error, Items, Result, Scan, Snapshot};
 pub struct Change<K, V> {
     pub(crate) key: K,
     pub(crate) value: Option<V>,
+    pub(crate) previous: Option<V>,
 }
 
 impl<K, V> Change<K, V> {
@@ -33,11 +35,19 @@ impl<K, V> Change<K, V> {
         self.value.as_ref()
     }
 
+    /// Returns the value before the change, if [`FeedOptions::previous`] asked for it and the key
+    /// existed.
+    pub fn previous(&self) -> Option<&V> {
+        self.previous.as_ref()
+    }
+
     /// Returns the key and the new value.
     pub fn into_parts(self) -> (K, Option<V>) {
         (self.key, self.value)
     }
 }
+
+type Step<K, V> = FeedStep<Result<Change<K, V>>>;
 
 /// An endless stream of changes.
 ///
@@ -46,26 +56,25 @@ impl<K, V> Change<K, V> {
 /// kept, five minutes by default; start again with [`Aspen::snapshot_and_watch`] then.
 #[must_use = "changes are only delivered while the stream is polled"]
 pub struct Watch<K, V> {
-    steps: Items<WatchStep<Result<Change<K, V>>>>,
+    steps: Items<Step<K, V>>,
+    /// The rest of a batch after an undecodable change.
+    kept: VecDeque<Step<K, V>>,
     position: FeedPosition,
+    source: FeedSource,
+    db: Aspen,
 }
 
-/// A change or a checkpoint, with the position after it if it ends a batch.
-type WatchStep<T> = (Option<T>, Option<FeedPosition>);
-
-fn steps_of<T>(mut batch: FeedBatch<T>) -> impl Iterator<Item = WatchStep<T>> {
-    let last = (batch.changes.pop(), Some(batch.position));
-    batch.changes.into_iter().map(|change| (Some(change), None)).chain([last])
-}
+/// Nothing in it is pinned.
+impl<K, V> Unpin for Watch<K, V> {}
 
 impl<K: 'static, V: 'static> Watch<K, V> {
     pub(crate) async fn start(
         db: &Aspen,
         range: KeyRange,
-        after: Option<&FeedPosition>,
+        options: &FeedOptions,
         decoder: Arc<dyn Decoder<K, V>>,
     ) -> Result<Self> {
-        let feed = Feed::open(db.if_open()?.client(), range, after).await?;
+        let feed = Feed::open_with(db.if_open()?.database(), db.client(), range, options).await?;
         Ok(Self::new(db, feed, move |event| decode(&*decoder, event)))
     }
 
@@ -76,7 +85,7 @@ impl<K: 'static, V: 'static> Watch<K, V> {
     ) -> Result<(Scan<K, V>, Self)> {
         let snapshot = db.if_open()?.database().snapshot_of(&range).await?;
         let after = FeedPosition::new(db.client(), &range, snapshot.position().clone());
-        let changes = Self::start(db, range.clone(), Some(&after), decoder.clone()).await?;
+        let changes = Self::start(db, range.clone(), &resuming(&after), decoder.clone()).await?;
         let snapshot = Snapshot { state: snapshot, db: db.clone() };
         Ok((Scan::new(snapshot.source(), Ok(range), decoder), changes))
     }
@@ -86,14 +95,18 @@ impl<K: 'static, V: 'static> Watch<K, V> {
         feed: Feed<T>,
         decode: impl Fn(T) -> Result<Change<K, V>> + Send + 'static,
     ) -> Self {
-        let position = feed.position().clone();
-        let batches = stream::try_unfold(feed, |mut feed| async move {
-            let steps = stream::iter(steps_of(feed.next().await?));
-            Ok::<_, Error>(Some((steps.map(Ok::<_, Error>), feed)))
+        let (position, source) = (feed.position().clone(), feed.source().clone());
+        let steps = feed.into_steps().err_into().map_ok(move |step| {
+            let FeedStep { change, position, ends_batch } = step;
+            FeedStep { change: change.map(&decode), position, ends_batch }
         });
-        let steps = batches.try_flatten().map_ok(move |(change, end)| (change.map(&decode), end));
-        Self { steps: Items::new(db, steps), position }
+        let (steps, kept) = (Items::new(db, steps), VecDeque::new());
+        Self { steps, kept, position, source, db: db.clone() }
     }
+}
+
+pub(crate) fn resuming(position: &FeedPosition) -> FeedOptions {
+    FeedOptions::new().after(Some(position))
 }
 
 fn decode<K, V>(decoder: &dyn Decoder<K, V>, event: WatchEvent) -> Result<Change<K, V>> {
@@ -102,7 +115,8 @@ fn decode<K, V>(decoder: &dyn Decoder<K, V>, event: WatchEvent) -> Result<Change
         WatchChange::Put(entry) => Some(decoder.value(&entry.key, entry.value)?),
         WatchChange::Delete { .. } => None,
     };
-    Ok(Change { key, value })
+    let previous = event.previous.map(|entry| decoder.value(&entry.key, entry.value));
+    Ok(Change { key, value, previous: previous.transpose()? })
 }
 
 impl<K: 'static, V: 'static> Watch<K, V> {
@@ -112,24 +126,45 @@ impl<K: 'static, V: 'static> Watch<K, V> {
         self.next().await.transpose()
     }
 
-    /// Waits for the changes of the next transaction, or of several whole ones. A quiet watch
-    /// returns a checkpoint without changes at most every ten seconds. Cancelling the future loses
-    /// no change.
+    /// Waits for changes, and returns the whole transactions that are waiting: up to 256 changes or
+    /// 512 KiB, or one larger transaction. A quiet watch returns a checkpoint without changes at
+    /// most every ten seconds. Cancelling the future loses no change.
     ///
     /// # Errors
-    /// If a change cannot be decoded, its whole batch is dropped. Other errors end the watch.
+    /// A change that cannot be decoded is reported and skipped, after the transactions before it.
+    /// The next call continues with the others. All other errors end the watch.
     pub async fn next_batch(&mut self) -> Result<FeedBatch<Change<K, V>>> {
-        let mut changes = Vec::new();
         // Only the first step of a batch waits.
-        while let Some((change, end)) = self.steps.try_next().await? {
-            changes.extend(change);
-            if let Some(position) = end {
-                let changes = changes.into_iter().collect::<Result<_>>()?;
-                self.position = position.clone();
-                return Ok(FeedBatch { changes, position });
-            }
+        while !self.kept.back().is_some_and(|step| step.ends_batch) {
+            let ended = || Error::invalid("an earlier error has ended the watch");
+            let step = self.steps.try_next().await?.ok_or_else(ended)?;
+            self.kept.push_back(step);
         }
-        Err(Error::invalid("an earlier error has ended the watch"))
+        let failed = self.kept.iter().position(|step| matches!(step.change, Some(Err(_))));
+        let mut decoded = self.kept.range(..failed.unwrap_or(self.kept.len()));
+        let Some(end) = decoded.rposition(|step| step.position.is_some()) else {
+            let error = failed.and_then(|at| self.kept[at].change.take()?.err());
+            return Err(error.unwrap_or_else(|| Error::new(ErrorKind::Bug, "a batch has no end")));
+        };
+        let mut changes = Vec::new();
+        for step in self.kept.drain(..=end) {
+            changes.extend(step.change.transpose()?);
+            self.position = step.position.unwrap_or_else(|| self.position.clone());
+        }
+        Ok(FeedBatch { changes, position: self.position.clone() })
+    }
+
+    /// Counts the changes after [`Watch::position`], up to 100,000. It reads them to do so, and
+    /// leaves out the rest of an initial copy.
+    pub fn lag(&self) -> impl Future<Output = Result<u64>> + Send + use<K, V> {
+        let (db, source, position) = (self.db.clone(), self.source.clone(), self.position.clone());
+        async move { Ok(source.lag(db.if_open()?.client(), &position).await?) }
+    }
+
+    #[doc(hidden)]
+    pub fn into_steps(self) -> (FeedSource, Items<Step<K, V>>) {
+        debug_assert!(self.kept.is_empty());
+        (self.source, self.steps)
     }
 
     /// Returns the position after the last transaction that was delivered completely. A watch that
@@ -143,15 +178,19 @@ impl<K, V> Stream for Watch<K, V> {
     type Item = Result<Change<K, V>>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        while let Some((change, end)) = ready!(self.steps.poll_next_unpin(context)?) {
-            if let Some(position) = end {
+        loop {
+            let step = match self.kept.pop_front() {
+                Some(step) => Some(step),
+                None => ready!(self.steps.poll_next_unpin(context)?),
+            };
+            let Some(FeedStep { change, position, .. }) = step else { return Poll::Ready(None) };
+            if let Some(position) = position {
                 self.position = position;
             }
             if change.is_some() {
                 return Poll::Ready(change);
             }
         }
-        Poll::Ready(None)
     }
 }
 
@@ -165,7 +204,19 @@ impl Aspen {
     /// Watches the keys that start with a prefix. It delivers every change after this call returns.
     #[doc(alias = "subscribe")]
     pub async fn watch(&self, prefix: impl AsRef<[u8]>) -> Result<Watch<Bytes, Bytes>> {
-        Watch::start(self, prefix_range(prefix), None, Arc::new(AsBytes)).await
+        self.watch_with(prefix, &FeedOptions::new()).await
+    }
+
+    /// Watches a prefix with options, such as an initial copy or previous values.
+    ///
+    /// # Errors
+    /// As [`Aspen::watch_after`].
+    pub async fn watch_with(
+        &self,
+        prefix: impl AsRef<[u8]>,
+        options: &FeedOptions,
+    ) -> Result<Watch<Bytes, Bytes>> {
+        Watch::start(self, prefix_range(prefix), options, Arc::new(AsBytes)).await
     }
 
     /// Resumes a watch of the same prefix after its [`Watch::position`], in any process.
@@ -178,12 +229,13 @@ impl Aspen {
         prefix: impl AsRef<[u8]>,
         position: &FeedPosition,
     ) -> Result<Watch<Bytes, Bytes>> {
-        Watch::start(self, prefix_range(prefix), Some(position), Arc::new(AsBytes)).await
+        self.watch_with(prefix, &resuming(position)).await
     }
 
     /// Watches exactly one key.
     pub async fn watch_key(&self, key: impl AsRef<[u8]>) -> Result<Watch<Bytes, Bytes>> {
-        Watch::start(self, KeyRange::single(&to_key(key)?), None, Arc::new(AsBytes)).await
+        Watch::start(self, KeyRange::single(&to_key(key)?), &FeedOptions::new(), Arc::new(AsBytes))
+            .await
     }
 
     /// Resumes a watch of one key; see [`Aspen::watch_after`].
@@ -192,11 +244,13 @@ impl Aspen {
         key: impl AsRef<[u8]>,
         position: &FeedPosition,
     ) -> Result<Watch<Bytes, Bytes>> {
-        Watch::start(self, KeyRange::single(&to_key(key)?), Some(position), Arc::new(AsBytes)).await
+        Watch::start(self, KeyRange::single(&to_key(key)?), &resuming(position), Arc::new(AsBytes))
+            .await
     }
 
     /// Returns the current keys under a prefix, and every change after that state, with no gap or
-    /// overlap. Use it to keep a cache.
+    /// overlap. Use it to keep a cache. Both expire with the history, so use
+    /// [`FeedOptions::initial`] for a long copy.
     ///
     /// ```
     /// use std::collections::BTreeMap;

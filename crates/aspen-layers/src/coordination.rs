@@ -50,8 +50,8 @@ pub use lock::{Lock, LockHolder};
 #[doc(hidden)]
 pub use queue::keys::is_queue_claim;
 pub use queue::{
-    DeadLetter, Message, MessageId, QUEUE_IN_FLIGHT_MAX, Queue, QueueCounts, QueueOptions,
-    QueueStatus, ReadyMessage, WaitingMessage,
+    DeadLetter, Message, MessageId, MessageRef, QUEUE_IN_FLIGHT_MAX, QUEUE_REASON_BYTES_MAX, Queue,
+    QueueCounts, QueueOptions, QueueStatus, ReadyMessage, WaitingMessage,
 };
 pub use rate_limiter::{RATE_PERMITS_MAX, RateDecision, RateLimit, RateLimiter};
 pub use read_write_lock::ReadWriteLock;

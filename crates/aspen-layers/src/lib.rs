@@ -83,6 +83,7 @@ pub mod coordination;
 pub mod directory;
 mod error_conversions;
 pub mod feed;
+mod fingerprint;
 #[cfg(any(doc, doctest))]
 pub mod guide;
 mod models;

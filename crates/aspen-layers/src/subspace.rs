@@ -1,5 +1,8 @@
 //! Subspaces: prefixes for the keys of tuples, as in FoundationDB.
 
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
+
 use aspen_core::{Key, KeyRange, StampPosition};
 use bytes::Bytes;
 
@@ -35,12 +38,39 @@ use crate::tuple::{self, PackError, PackTuple, Packer, UnpackError, UnpackReason
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subspace {
     prefix: Bytes,
+    name: Name,
+}
+
+/// What errors call a subspace. It takes no part in comparisons.
+#[derive(Clone, Debug, Default, Eq)]
+struct Name(#[cfg(feature = "indexes")] Option<std::sync::Arc<str>>);
+
+impl PartialEq for Name {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Ord for Name {
+    fn cmp(&self, _: &Self) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl PartialOrd for Name {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for Name {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl Subspace {
     /// Creates the subspace of keys that begin with `prefix`, which may be empty.
     pub fn new(prefix: impl Into<Bytes>) -> Self {
-        Self { prefix: prefix.into() }
+        Self { prefix: prefix.into(), name: Name::default() }
     }
 
     /// The subspace of the tuples that begin with this one.
@@ -131,10 +161,25 @@ impl Subspace {
         }
     }
 
-    /// The prefix as text, for messages.
+    #[cfg(feature = "documents")]
+    pub(crate) fn named(&self, name: &str) -> Self {
+        Self { prefix: self.prefix.clone(), name: Name(Some(name.into())) }
+    }
+
+    /// The name, or else the prefix as text, for messages.
     #[cfg(feature = "indexes")]
     pub(crate) fn described(&self) -> String {
-        format!("under the prefix \"{}\"", self.prefix.escape_ascii())
+        match &self.name.0 {
+            Some(name) => name.to_string(),
+            None => format!("under the prefix \"{}\"", self.prefix.escape_ascii()),
+        }
+    }
+
+    /// Describes a collection that a handle no longer finds. Its name may be in use again.
+    #[cfg(feature = "indexes")]
+    pub(crate) fn described_as_gone(&self) -> String {
+        let advice = " for this handle (if it was dropped and created again, open it again)";
+        self.described() + self.name.0.as_ref().map_or("", |_| advice)
     }
 
     fn packed<T: PackTuple + ?Sized>(&self, tuple: &T) -> Result<Packer, PackError> {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::{Aspen, Transaction, blocking, wait};
 use crate::Result;
 use crate::coordination::{
-    self, DeadLetter, MessageId, QueueCounts, QueueOptions, QueueStatus, TransactionQueue,
+    self, DeadLetter, MessageId, MessageRef, QueueCounts, QueueOptions, QueueStatus,
+    TransactionQueue,
 };
 
 impl Aspen {
@@ -24,6 +25,11 @@ impl Transaction {
     /// See [`crate::Transaction::queue`].
     pub fn queue(&self, queue: &Queue) -> TransactionQueue {
         self.0.queue(&queue.0)
+    }
+
+    /// See [`TransactionQueue::cancel`].
+    pub fn cancel(&self, queue: &Queue, message: impl Into<MessageRef>) -> Result<bool> {
+        wait(self.queue(queue).cancel(message))
     }
 
     /// See [`crate::Transaction::ack`].
@@ -46,6 +52,12 @@ impl Queue {
         fn retry(id: MessageId) -> bool;
         fn retry_all() -> u64;
         fn discard(id: MessageId) -> bool;
+        fn discard_all() -> u64;
+        fn failure_reasons(letters: &[DeadLetter]) -> Vec<Option<String>>;
+        fn submit(body: impl AsRef<[u8]>, delay: Duration) -> MessageRef;
+        fn cancel(message: impl Into<MessageRef>) -> bool;
+        fn purge() -> u64;
+        fn destroy() -> u64;
     }
 
     /// See [`coordination::Queue::with_backoff`].
@@ -88,6 +100,11 @@ impl Message {
     /// See [`coordination::Message::attempt`].
     pub fn attempt(&self) -> u32 {
         self.0.attempt()
+    }
+
+    /// See [`coordination::Message::with_reason`].
+    pub fn with_reason(self, reason: impl std::fmt::Display) -> Self {
+        Self(self.0.with_reason(reason))
     }
 
     /// See [`coordination::Message::ack`].

@@ -8,7 +8,10 @@ use serde::de::DeserializeOwned;
 
 use super::{Aspen, Iter, Snapshot, Transaction, blocking, wait};
 use crate::tuple::{PackElement, PackTuple};
-use crate::{AsKey, CompositeKey, Expiry, FeedPosition, KeyBounds, Result, Scan, TableKey, Watch};
+use crate::{
+    AsKey, CompositeKey, Expiry, FeedOptions, FeedPosition, KeyBounds, Result, Scan, TableKey,
+    Watch,
+};
 
 impl Aspen {
     /// Returns the table with this name.
@@ -92,6 +95,11 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
     /// Watches the table. The iterator blocks until the next change.
     pub fn watch(&self) -> Result<Iter<Watch<K, V>>> {
         wait(self.0.watch()).map(Iter)
+    }
+
+    /// See [`crate::Table::watch_with`].
+    pub fn watch_with(&self, options: &FeedOptions) -> Result<Iter<Watch<K, V>>> {
+        wait(self.0.watch_with(options)).map(Iter)
     }
 
     /// See [`crate::Table::watch_after`].

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aspen_layers::coordination::{
-    self as layer, DeadLetter, MessageId, QueueCounts, QueueOptions, QueueStatus,
+    self as layer, DeadLetter, MessageId, MessageRef, QueueCounts, QueueOptions, QueueStatus,
 };
 
 use super::{bounded, none_if_timed_out};
@@ -61,6 +61,17 @@ impl TransactionQueue {
     pub fn send_after(&self, body: impl AsRef<[u8]>, delay: Duration) -> Result<()> {
         Ok(self.queue.enqueue_in(self.tx.raw(), to_value(body)?, delay)?)
     }
+
+    /// Like [`TransactionQueue::send_after`], but returns a reference that the same transaction can
+    /// store, to cancel the message later.
+    pub fn submit(&self, body: impl AsRef<[u8]>, delay: Duration) -> Result<MessageRef> {
+        Ok(self.queue.submit_in(self.tx.raw(), to_value(body)?, delay)?)
+    }
+
+    /// Removes a message that an earlier transaction has sent; see [`Queue::cancel`].
+    pub async fn cancel(&self, message: impl Into<MessageRef>) -> Result<bool> {
+        Ok(self.queue.cancel_in(self.tx.raw(), message.into()).await?)
+    }
 }
 
 /// A work queue with at-least-once delivery. Cheap to clone.
@@ -111,6 +122,31 @@ impl Queue {
         Ok(self.if_open()?.enqueue_after(to_value(body)?, delay).await?)
     }
 
+    /// Like [`Queue::send_after`], but returns a reference for [`Queue::cancel`].
+    pub async fn submit(&self, body: impl AsRef<[u8]>, delay: Duration) -> Result<MessageRef> {
+        Ok(self.if_open()?.submit(to_value(body)?, delay).await?)
+    }
+
+    /// Removes a waiting message. Returns false if a consumer holds it, if it is a dead letter, or
+    /// if the reference no longer finds it.
+    pub async fn cancel(&self, message: impl Into<MessageRef>) -> Result<bool> {
+        Ok(self.if_open()?.cancel(message.into()).await?)
+    }
+
+    /// Removes all waiting messages, delayed ones included, in batches. Returns their number. Dead
+    /// letters stay, and so do the messages that consumers hold.
+    #[doc(alias = "clear")]
+    pub async fn purge(&self) -> Result<u64> {
+        Ok(self.if_open()?.purge().await?)
+    }
+
+    /// Removes the queue with all its messages, in batches, and returns their number. Consumers
+    /// fail to acknowledge those that they hold. The next message creates the queue again.
+    #[doc(alias = "drop")]
+    pub async fn destroy(&self) -> Result<u64> {
+        Ok(self.if_open()?.destroy().await?)
+    }
+
     /// Waits for the oldest available message. Cancelling the future may use up one delivery of a
     /// message; prefer [`Queue::receive_timeout`] to a timeout around it.
     #[doc(alias = "dequeue", alias = "pop")]
@@ -149,6 +185,12 @@ impl Queue {
         Ok(self.if_open()?.dead_letters(limit).await?)
     }
 
+    /// Returns the reason that the last attempt of each dead letter was given back with; see
+    /// [`Message::with_reason`]. There is none if that attempt timed out.
+    pub async fn failure_reasons(&self, letters: &[DeadLetter]) -> Result<Vec<Option<String>>> {
+        Ok(self.if_open()?.failure_reasons(letters).await?)
+    }
+
     /// Puts a dead letter back with fresh attempts. Returns false if none has this id.
     pub async fn retry(&self, id: MessageId) -> Result<bool> {
         Ok(self.if_open()?.revive(id).await?)
@@ -162,6 +204,11 @@ impl Queue {
     /// Deletes a dead letter. Returns false if none has this id.
     pub async fn discard(&self, id: MessageId) -> Result<bool> {
         Ok(self.if_open()?.discard(id).await?)
+    }
+
+    /// Deletes all dead letters, in batches, and returns their number.
+    pub async fn discard_all(&self) -> Result<u64> {
+        Ok(self.if_open()?.discard_all().await?)
     }
 
     /// Returns the underlying queue, which can also read messages without delivering them.
@@ -201,6 +248,12 @@ impl Message {
     /// Returns how often the message has been delivered, starting at 1.
     pub fn attempt(&self) -> u32 {
         self.message.attempt()
+    }
+
+    /// Says why this attempt has failed, in up to 1,024 bytes. [`Message::nack`] stores the reason,
+    /// for [`Queue::failure_reasons`].
+    pub fn with_reason(self, reason: impl std::fmt::Display) -> Self {
+        Self { message: self.message.with_reason(&reason.to_string()), ..self }
     }
 
     /// Removes the message from the queue.

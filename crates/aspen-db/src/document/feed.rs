@@ -4,21 +4,26 @@ use aspen_layers::document::{Document, DocumentChange};
 use futures_util::{TryStreamExt, future};
 
 use super::{Collection, DocumentId, DocumentType, Query};
-use crate::{Change, FeedPosition, Items, Result, Watch};
+use crate::watch::resuming;
+use crate::{Change, FeedOptions, FeedPosition, Items, Result, Watch};
 
 impl<T: DocumentType + 'static> Collection<T> {
     /// Watches the documents. It delivers every change after this call returns, and fails when the
     /// collection is dropped.
     #[doc(alias = "change_feed")]
     pub async fn watch(&self) -> Result<Watch<DocumentId, T>> {
-        let feed = self.raw().watch(self.db.if_open()?.client(), None).await?;
-        Ok(Watch::new(&self.db, feed, decode))
+        self.watch_with(&FeedOptions::new()).await
     }
 
     /// Resumes a watch of this collection; see [`crate::Aspen::watch_after`].
     pub async fn watch_after(&self, position: &FeedPosition) -> Result<Watch<DocumentId, T>> {
-        let feed = self.raw().watch(self.db.if_open()?.client(), Some(position)).await?;
-        Ok(Watch::new(&self.db, feed, decode))
+        self.watch_with(&resuming(position)).await
+    }
+
+    /// Watches the documents with options; see [`crate::Aspen::watch_with`].
+    pub async fn watch_with(&self, options: &FeedOptions) -> Result<Watch<DocumentId, T>> {
+        let feed = self.raw().watch_with(self.db.if_open()?.client(), options).await?;
+        Ok(Watch::new(&self.db, feed, |event| decode(event.change, event.previous)))
     }
 
     /// Returns the current documents with their ids, and every change after that state, with no gap
@@ -30,11 +35,15 @@ impl<T: DocumentType + 'static> Collection<T> {
         let current = self.raw().find(&snapshot, Query::all()).await?.and_then(|document| {
             future::ready(document.to().map(|typed| (document.id().clone(), typed)))
         });
-        Ok((Items::new(&self.db, current.err_into()), Watch::new(&self.db, feed, decode)))
+        let changes = Watch::new(&self.db, feed, |change| decode(change, None));
+        Ok((Items::new(&self.db, current.err_into()), changes))
     }
 }
 
-fn decode<T: DocumentType>(change: DocumentChange) -> Result<Change<DocumentId, T>> {
+fn decode<T: DocumentType>(
+    change: DocumentChange,
+    previous: Option<Document>,
+) -> Result<Change<DocumentId, T>> {
     let value = change.document.as_ref().map(Document::to).transpose()?;
-    Ok(Change { key: change.id, value })
+    Ok(Change { key: change.id, value, previous: previous.as_ref().map(Document::to).transpose()? })
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use aspen_db::coordination::QueueOptions;
+use aspen_db::coordination::{Message, MessageRef, QueueOptions};
 use aspen_db::time_series::Series;
 use aspen_db::{Aspen, Error, ErrorKind, Result, blocking};
 
@@ -60,5 +60,61 @@ fn the_blocking_api_has_dead_letters_and_retention() -> Result<()> {
     metrics.set_retention(Some(HOUR))?;
     assert_eq!(metrics.expire()?.series, 1);
     assert_eq!(metrics.points(&sales, TIME..TIME + HOUR)?, []);
+    Ok(())
+}
+
+pub(crate) async fn are_cancelled(db: Aspen) -> Result<()> {
+    let jobs = db.queue("cancelled")?;
+    let (now, later) = (jobs.submit("a", Duration::ZERO).await?, jobs.submit("b", HOUR).await?);
+    let twins = async |tx: aspen_db::Transaction| {
+        Ok([tx.queue(&jobs).submit("c", HOUR)?, tx.queue(&jobs).submit("c", HOUR)?])
+    };
+    let [twin, _] = db.transact(twins).await?;
+    for message in [now, later, twin] {
+        assert!(jobs.cancel(message.to_string().parse::<MessageRef>()?).await?);
+        assert!(!jobs.cancel(message).await?);
+    }
+    jobs.send("d").await?;
+    let held = jobs.receive().await?;
+    let id = held.id();
+    assert!(!jobs.cancel(id).await?);
+    held.with_reason("busy").nack_after(HOUR).await?;
+    assert!(db.transact(async |tx| tx.queue(&jobs).cancel(id).await).await?);
+    let [left] = &jobs.raw().peek_delayed(10).await?[..] else { panic!("not one message") };
+    assert!(left.body.as_bytes() == b"c" && jobs.cancel(left.reference).await?);
+    assert!(!has_keys(&db, "cancelled").await?);
+    Ok(())
+}
+
+async fn has_keys(db: &Aspen, queue: &str) -> Result<bool> {
+    let partition = db.queue(queue)?.raw().partition();
+    Ok(db.prefix([partition.as_bytes(), b"\0"].concat()).try_next().await?.is_some())
+}
+
+pub(crate) async fn are_removed(db: Aspen) -> Result<()> {
+    let jobs = db.queue_with("removed", QueueOptions { visibility: HOUR, attempts_max: 2 })?;
+    for reasons in [[Some("first"), Some("é".repeat(600).as_str())], [Some("first"), None]] {
+        jobs.send("failing").await?;
+        for reason in reasons {
+            reason.into_iter().fold(jobs.receive().await?, Message::with_reason).nack().await?;
+        }
+    }
+    assert!(jobs.try_receive().await?.is_none());
+    let reasons = jobs.failure_reasons(&jobs.dead_letters(10).await?).await?;
+    assert_eq!(reasons, [Some("é".repeat(512)), None]);
+    let many = async |tx: aspen_db::Transaction| {
+        (0..1_200).try_for_each(|n| tx.queue(&jobs).send_after("", HOUR * (n % 2)))
+    };
+    db.transact(many).await?;
+    let (held, returned) = (jobs.receive().await?, jobs.receive().await?);
+    returned.nack().await?;
+    assert_eq!(jobs.purge().await?, 1_199);
+    let counts = jobs.counts().await?;
+    assert_eq!((counts.ready, counts.delayed, counts.in_flight, counts.dead), (0, 0, 1, 2));
+    assert_eq!(jobs.discard_all().await?, 2);
+    jobs.send("last").await?;
+    assert_eq!(jobs.destroy().await?, 2);
+    assert_eq!(held.ack().await.unwrap_err().kind(), ErrorKind::Conflict);
+    assert!(!has_keys(&db, "removed").await?);
     Ok(())
 }

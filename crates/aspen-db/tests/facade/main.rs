@@ -3,6 +3,7 @@
 
 mod access;
 mod blocking;
+mod bulk;
 mod cluster;
 mod counters;
 mod deletion;
@@ -41,7 +42,8 @@ async fn suite(db: Aspen) {
     run!(layers::locks, layers::elections, layers::queues, layers::documents, layers::new_indexes);
     run!(layers::unreadable_documents, layers::time_series, keys::backup);
     run!(counters::in_tables, counters::in_keys, tables::prefixes, documents::batches_and_pages);
-    run!(jobs::commit_with_their_orders);
+    run!(jobs::commit_with_their_orders, jobs::are_cancelled, jobs::are_removed);
+    run!(bulk::beside_a_writer, feeds::copy_beside_changes);
     run!(snapshots::ignore_later_writes, snapshots::beside_writers);
     db.close().await;
 }

@@ -9,6 +9,8 @@ mod local;
 mod message;
 mod options;
 mod receipt;
+mod reference;
+mod removal;
 mod schedule;
 mod search;
 mod send;
@@ -29,8 +31,12 @@ use super::waiting::with_timeout;
 
 pub use inspect::{QueueCounts, QueueStatus, ReadyMessage, WaitingMessage};
 pub(super) use local::LocalQueues;
-pub use message::{DeadLetter, Message, MessageId};
+pub use message::{DeadLetter, Message, MessageId, QUEUE_REASON_BYTES_MAX};
 pub use options::{QUEUE_IN_FLIGHT_MAX, QueueOptions};
+pub use reference::MessageRef;
+
+/// The reasons that one request reads.
+const REASONS_READ_MAX: usize = 500;
 
 /// A queue of messages, each delivered at least once.
 ///
@@ -140,6 +146,26 @@ impl Queue {
         Ok(letters)
     }
 
+    /// Returns the reason that the last attempt of each dead letter was given back with; see
+    /// [`Message::with_reason`]. There is none if that attempt timed out.
+    ///
+    /// # Errors
+    /// If the read fails.
+    pub async fn failure_reasons(
+        &self,
+        letters: &[DeadLetter],
+    ) -> Result<Vec<Option<String>>, CoordinationError> {
+        let mut reasons = Vec::with_capacity(letters.len());
+        for letters in letters.chunks(REASONS_READ_MAX) {
+            let key = |letter: &DeadLetter| self.keyspace.message_key(keys::REASON, letter.id);
+            let keys: Vec<_> = letters.iter().map(key).collect();
+            let read = self.keyspace.coordinator.database.run(async |tx| tx.get_many(&keys).await);
+            let stored = letters.iter().zip(read.await?);
+            reasons.extend(stored.map(|(dead, stored)| keys::reason_of(&stored?, dead.attempts)));
+        }
+        Ok(reasons)
+    }
+
     /// The dead letters that keys and values stand for.
     async fn with_bodies(
         &self,
@@ -190,6 +216,7 @@ impl Queue {
     }
 
     fn make_ready(&self, tx: &Transaction, id: MessageId) -> Result<(), CoordinationError> {
+        tx.delete(self.keyspace.message_key(keys::REASON, id))?;
         tx.set(
             self.keyspace.message_key(keys::READY, id),
             keys::ready_since(self.keyspace.now_ms())?,
@@ -223,7 +250,7 @@ impl Queue {
             if revive {
                 self.make_ready(&tx, id)?;
             } else {
-                tx.delete(self.keyspace.message_key(keys::BODY, id))?;
+                self.delete_contents(&tx, id)?;
             }
             Ok::<_, CoordinationError>(true)
         });

@@ -1,6 +1,7 @@
 //! Errors of change feeds.
 
 use aspen_core::{ErrorKind, WatchError};
+use aspen_txn::TransactionError;
 
 /// Why a feed could not start, or has ended.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -19,6 +20,9 @@ pub enum FeedError {
     #[cfg(feature = "documents")]
     #[error(transparent)]
     Document(#[from] crate::document::DocumentError),
+    /// A page of the initial copy could not be read.
+    #[error(transparent)]
+    Read(#[from] TransactionError),
 }
 
 impl FeedError {
@@ -26,6 +30,7 @@ impl FeedError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Watch(error) => error.kind(),
+            Self::Read(error) => error.kind(),
             Self::ForeignPosition => ErrorKind::Conflict,
             #[cfg(feature = "documents")]
             Self::Document(error) => error.kind(),

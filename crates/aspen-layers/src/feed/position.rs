@@ -3,8 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
-use aspen_core::{InvalidRequest, KeyRange, Position, Watch};
+use aspen_core::{InvalidRequest, Key, KeyRange, Position, Watch};
+use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::fingerprint::fingerprint;
 
 /// The point up to which a feed has been consumed. Store it as a string, or with serde.
 ///
@@ -14,33 +17,41 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub struct FeedPosition {
     pub(super) reached: Position,
     source: u64,
+    /// During an initial copy, the first key that it has not delivered.
+    pub(super) uncopied: Option<Bytes>,
 }
 
 impl FeedPosition {
     /// Returns the position in a range's feed that follows a snapshot of `store`.
     pub fn new(store: &dyn Watch, range: &KeyRange, snapshot: Position) -> Self {
-        Self { reached: snapshot, source: fingerprint(store, range) }
+        Self { reached: snapshot, source: source_of(store, range), uncopied: None }
+    }
+
+    /// Returns whether the [initial copy](super::FeedOptions::initial) is still incomplete here.
+    pub fn is_copying(&self) -> bool {
+        self.uncopied.is_some()
+    }
+
+    pub(super) fn has_copied(&self, key: &Key) -> bool {
+        self.uncopied.as_ref().is_none_or(|uncopied| key.as_bytes() < &uncopied[..])
     }
 
     pub(super) fn is_of(&self, store: &dyn Watch, range: &KeyRange) -> bool {
-        self.source == fingerprint(store, range)
+        self.source == source_of(store, range)
     }
 }
 
-/// FNV-1a. Applications store it, so it must not change.
-fn fingerprint(store: &dyn Watch, range: &KeyRange) -> u64 {
+fn source_of(store: &dyn Watch, range: &KeyRange) -> u64 {
     let cluster = store.cluster_id().map(|cluster| cluster.to_string()).unwrap_or_default();
     let start_len = (range.start.len() as u64).to_be_bytes();
     let end = range.end.as_deref().unwrap_or_default();
-    let bytes = [cluster.as_bytes(), &start_len, &range.start, end].into_iter().flatten();
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
-    })
+    fingerprint([cluster.as_bytes(), &start_len, &range.start, end])
 }
 
 impl fmt::Display for FeedPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{:016x}", self.reached, self.source)
+        write!(f, "{}@{:016x}", self.reached, self.source)?;
+        self.uncopied.iter().try_for_each(|uncopied| write!(f, "~{uncopied:x}~"))
     }
 }
 
@@ -48,14 +59,23 @@ impl FromStr for FeedPosition {
     type Err = InvalidRequest;
 
     fn from_str(text: &str) -> Result<Self, InvalidRequest> {
-        let parsed = text.split_once('@').and_then(|(reached, source)| {
+        let parsed = text.split_once('@').and_then(|(reached, rest)| {
+            let (source, uncopied) = match rest.split_once('~') {
+                Some((source, uncopied)) => (source, Some(from_hex(uncopied.strip_suffix('~')?)?)),
+                None => (rest, None),
+            };
             let source = u64::from_str_radix(source, 16).ok().filter(|_| source.len() == 16)?;
-            Some(Self { reached: reached.parse().ok()?, source })
+            Some(Self { reached: reached.parse().ok()?, source, uncopied })
         });
         parsed.ok_or_else(|| {
             InvalidRequest::new(format!("{text:?} is not a position that a change feed returned"))
         })
     }
+}
+
+fn from_hex(text: &str) -> Option<Bytes> {
+    let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+    (0..text.len()).step_by(2).map(byte).collect()
 }
 
 impl Serialize for FeedPosition {
@@ -85,5 +105,8 @@ mod tests {
         for end in 0..text.len() {
             assert!(text[..end].parse::<FeedPosition>().is_err());
         }
+        let copying = FeedPosition { uncopied: Some(Bytes::from_static(b"a\0")), ..position };
+        assert_eq!(copying.to_string(), format!("{text}~6100~"));
+        assert_eq!(copying.to_string().parse::<FeedPosition>().unwrap(), copying);
     }
 }

@@ -38,6 +38,8 @@
 //! `f64`, exactly. If a name occurs twice in an object, the last value is kept. A JSON Patch or
 //! Merge Patch that removes a field moves the object's last field into its place.
 
+mod build_failure;
+mod bulk;
 mod codec;
 mod collection;
 mod collections;
@@ -51,8 +53,10 @@ mod find;
 mod id;
 mod index;
 mod indexes;
+mod key_names;
 mod listing;
 mod member;
+mod merge;
 mod metadata;
 mod opened;
 mod operations;
@@ -65,11 +69,15 @@ mod shape;
 mod stored;
 pub mod tabular;
 mod typed;
+mod unknown_fields;
 
+#[doc(hidden)]
+pub use bulk::BulkRun;
+pub use bulk::{BulkChange, BulkError, BulkProgress, Edit};
 pub use collection::Collection;
 pub use collections::Collections;
 pub use error::DocumentError;
-pub use feed::DocumentChange;
+pub use feed::{DocumentChange, DocumentEvent};
 pub use field::{FIELD_PATH_BYTES_MAX, FieldPath, ID_PATH, element};
 pub use filter::{FILTER_BYTES_MAX, filter, filter_with};
 pub use find::{DocumentPage, Found};
@@ -91,10 +99,3 @@ pub use aspen_layers_derive::DocumentType;
 
 /// A JSON value.
 pub use serde_json::Value as Json;
-
-use crate::subspace::Subspace;
-
-/// A collection's name for messages when only its subspace is known.
-fn name_of(subspace: &Subspace) -> String {
-    subspace.described()
-}

@@ -27,6 +27,16 @@ pub(crate) fn header_key(subspace: &Subspace, name: &str) -> Result<Key, PackErr
     subspace.in_one_partition().nested(&(0,))?.pack(&(name,))
 }
 
+/// Like [`header_key`], for one of several things of a kind.
+#[cfg(feature = "documents")]
+pub(crate) fn named_header_key(
+    subspace: &Subspace,
+    kind: &str,
+    name: &str,
+) -> Result<Key, PackError> {
+    subspace.in_one_partition().nested(&(0,))?.pack(&(kind, name))
+}
+
 /// Decodes the number of partitions in the metadata.
 pub(crate) fn placement(partitions: u8) -> Placement {
     if partitions == 0 { Placement::Global } else { Placement::Local { partitions } }

@@ -111,6 +111,8 @@ pub(crate) use entry::{IndexEntry, display_key, field_values};
 pub(crate) use keys::{Keys, packed, partition_of, unpacked};
 #[cfg(feature = "documents")]
 pub(crate) use opening::{Intent, Opening};
+#[cfg(feature = "documents")]
+pub(crate) use pace::Pace;
 pub(crate) use statistics::decode_count;
 pub(crate) use statistics_cache::PlannerStatistics;
 pub(crate) use stored_record::FirstPart;

@@ -7,7 +7,7 @@ use aspen_core::{Consistency, KeyRange, Projection, ReadError, Revision, ScanReq
 use aspen_txn::RangeQuery;
 
 use super::stored::{StoredMessage, in_delivery_order};
-use super::{MessageId, Queue, keys};
+use super::{MessageId, MessageRef, Queue, keys};
 use crate::coordination::CoordinationError;
 
 /// The number of messages in a queue, by state. [`QueueCounts`] also has the delayed ones.
@@ -50,6 +50,8 @@ pub struct WaitingMessage {
     pub age: Option<Duration>,
     /// The rest of its delay.
     pub due_in: Duration,
+    /// What [`Queue::cancel`] takes.
+    pub reference: MessageRef,
 }
 
 /// A message that has not been delivered yet.
@@ -125,6 +127,16 @@ impl Queue {
     /// If a read fails.
     pub async fn counts(&self) -> Result<QueueCounts, CoordinationError> {
         self.at_one_revision(|revision| self.counts_at(revision)).await
+    }
+
+    /// Counts only the dead letters, which is quick however long the queue is.
+    ///
+    /// # Errors
+    /// If a read fails.
+    #[doc(hidden)]
+    pub async fn dead_letter_count(&self) -> Result<u64, CoordinationError> {
+        self.at_one_revision(|revision| self.count(self.keyspace.range(&[keys::DEAD]), revision))
+            .await
     }
 
     async fn at_one_revision<T, F>(
@@ -218,9 +230,11 @@ impl Queue {
     ) -> Result<Vec<WaitingMessage>, ReadError> {
         let (mut described, now_ms) = (Vec::new(), self.keyspace.now_ms());
         for message in messages {
+            let body = self.body_of(&message, revision).await?;
             described.push(WaitingMessage {
                 id: message.id(),
-                body: self.body_of(&message, revision).await?,
+                reference: MessageRef::of(&message, &body),
+                body,
                 attempts: message.attempts,
                 age: message
                     .since_ms

@@ -8,6 +8,7 @@
 //! in flight (attempts)        it was delivered so often
 //! in flight + claim (receipt) … and is invisible to others; the claim has a TTL
 //! dead (attempts)             it is a dead letter
+//! reason (attempt, text)      why it was last given back
 //! ```
 //!
 //! Messages that cannot be ready yet are in the schedule; see [`super::schedule`].
@@ -27,6 +28,7 @@ pub(super) const READY: u8 = 3;
 pub(super) const BODY: u8 = 4;
 pub(super) const DEAD: u8 = 5;
 pub(super) const SCHEDULED_BODY: u8 = 6;
+pub(super) const REASON: u8 = 7;
 
 impl Keyspace {
     /// The key of a message.
@@ -78,6 +80,16 @@ pub(super) fn number(number: u32) -> Result<Value, InvalidRequest> {
 /// The number that a value is.
 pub(super) fn number_of(value: &Value) -> u32 {
     value.as_bytes().try_into().map_or(0, u32::from_le_bytes)
+}
+
+pub(super) fn reason(attempt: u32, text: &str) -> Result<Value, InvalidRequest> {
+    Ok(Value::new([&attempt.to_le_bytes(), text.as_bytes()].concat())?)
+}
+
+/// Returns the text of a reason, if it is that of this attempt.
+pub(super) fn reason_of(value: &Value, attempt: u32) -> Option<String> {
+    let text = value.as_bytes().strip_prefix(&attempt.to_le_bytes())?;
+    Some(String::from_utf8_lossy(text).into_owned())
 }
 
 /// Returns the value of a message that becomes ready at a Unix time.

@@ -16,6 +16,9 @@ use crate::coordination::CoordinationError;
 use crate::coordination::coordinator::milliseconds;
 use crate::coordination::keyspace::Keyspace;
 
+/// A longer reason for a failure is cut to this many bytes.
+pub const QUEUE_REASON_BYTES_MAX: usize = 1024;
+
 /// The id of a message in its queue. Ids increase in enqueue order, except that delayed messages,
 /// and all but the first of one transaction, get theirs when they are first delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,6 +63,7 @@ pub struct Message {
     attempt: u32,
     /// A random value of this delivery, which its claim holds.
     receipt: Value,
+    reason: Option<String>,
 }
 
 impl Queue {
@@ -78,7 +82,7 @@ impl Message {
         attempt: u32,
         receipt: Value,
     ) -> Self {
-        Self { keyspace, id, body, attempt, receipt }
+        Self { keyspace, id, body, attempt, receipt, reason: None }
     }
 
     /// Its id.
@@ -101,6 +105,13 @@ impl Message {
         &self.receipt
     }
 
+    /// Says why this attempt has failed. Giving the message back stores the reason, for
+    /// [`Queue::failure_reasons`].
+    pub fn with_reason(self, reason: &str) -> Self {
+        let reason = &reason[..reason.floor_char_boundary(QUEUE_REASON_BYTES_MAX)];
+        Self { reason: Some(reason.to_owned()), ..self }
+    }
+
     /// Acknowledges the message as processed, which removes it from the queue. This still works
     /// after the visibility timeout, as long as no other consumer has taken the message.
     ///
@@ -108,7 +119,8 @@ impl Message {
     /// [`CoordinationError::LeaseLost`] if the message was redelivered, became a dead letter or was
     /// already settled. If `may_have_applied` is true, it may have been removed.
     pub async fn ack(self) -> Result<(), CoordinationError> {
-        self.while_latest(&self.keys().map(|key| Operation::Delete { key })).await
+        let deletes: Vec<_> = self.keys().map(|key| Operation::Delete { key }).collect();
+        self.while_latest(&deletes).await
     }
 
     /// Acknowledges the message if and when the transaction commits. Only one such transaction can
@@ -118,7 +130,7 @@ impl Message {
     /// As [`Message::ack`]. Return the error from the transaction, so that it writes nothing.
     pub async fn ack_in(&self, tx: &Transaction) -> Result<(), CoordinationError> {
         self.attempts_in(tx).await?;
-        Ok(self.keys().into_iter().try_for_each(|key| tx.delete(key))?)
+        Ok(self.keys().try_for_each(|key| tx.delete(key))?)
     }
 
     /// Resets the visibility timeout to `visibility` from now, replacing the remaining time.
@@ -150,20 +162,25 @@ impl Message {
     /// # Errors
     /// As [`Message::ack`], or if the delay exceeds ten years.
     pub async fn give_back_after(self, delay: Duration) -> Result<(), CoordinationError> {
-        let [claim, in_flight, _] = self.keys();
+        let (claim, in_flight) = (self.key(keys::CLAIM), self.key(keys::IN_FLIGHT));
+        let reason = self.reason.as_ref().map(|text| keys::reason(self.delivery(), text));
+        let reason = reason.transpose()?.map(|value| (self.key(keys::REASON), value));
         if delay.is_zero() {
             // Adding zero raises the key's version, which invalidates the receipt.
             let touch = Operation::Atomic {
                 key: in_flight,
                 operation: AtomicOperation::Add(keys::number(0)?),
             };
-            return self.while_latest(&[Operation::Delete { key: claim }, touch]).await;
+            let mut operations = vec![Operation::Delete { key: claim }, touch];
+            operations.extend(reason.map(|(key, value)| Operation::put(key, value)));
+            return self.while_latest(&operations).await;
         }
         let slot = ScheduleSlot::retry(self.id, schedule::due_ms(self.keyspace.now_ms(), delay)?);
         let reschedule = async |tx: Transaction| {
             let attempts = self.attempts_in(&tx).await?;
             tx.delete(claim.clone())?;
             tx.delete(in_flight.clone())?;
+            reason.clone().map(|(key, value)| tx.set(key, value)).transpose()?;
             Ok::<_, CoordinationError>(
                 tx.set(self.keyspace.slot_key(keys::SCHEDULED, slot), attempts)?,
             )
@@ -175,8 +192,15 @@ impl Message {
         self.keyspace.message_key(kind, self.id)
     }
 
-    fn keys(&self) -> [Key; 3] {
-        [keys::CLAIM, keys::IN_FLIGHT, keys::BODY].map(|kind| self.key(kind))
+    /// Returns the attempt, which a handle from [`Queue::delivery`] has only in its receipt.
+    fn delivery(&self) -> u32 {
+        DeliveryReceipt::parse(&self.receipt).map_or(self.attempt, |receipt| receipt.attempt)
+    }
+
+    fn keys(&self) -> impl Iterator<Item = Key> {
+        let reason = (self.delivery() > 1).then_some(keys::REASON);
+        let kinds = [keys::CLAIM, keys::IN_FLIGHT, keys::BODY].into_iter().chain(reason);
+        kinds.map(|kind| self.key(kind))
     }
 
     fn still_claimed(&self) -> Vec<Compare> {
@@ -186,7 +210,7 @@ impl Message {
     /// Returns the conditions under which this delivery has timed out, but is still the latest.
     fn merely_timed_out(&self) -> Result<Vec<Compare>, CoordinationError> {
         let receipt = DeliveryReceipt::parse(&self.receipt).ok_or(CoordinationError::LeaseLost)?;
-        let [claim, in_flight, _] = self.keys();
+        let (claim, in_flight) = (self.key(keys::CLAIM), self.key(keys::IN_FLIGHT));
         let target = CompareTarget::Version(receipt.version);
         Ok(vec![
             Compare::absent(claim),

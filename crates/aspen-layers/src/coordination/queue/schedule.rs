@@ -21,7 +21,7 @@ const QUEUE_DELAY_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1_000;
 const RETRY_INDEX: u32 = u32::MAX;
 
 /// A position in the schedule.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ScheduleSlot {
     pub(super) due_ms: u64,
     /// The commit that sent the message, or the id of a retry.

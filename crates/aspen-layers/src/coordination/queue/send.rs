@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use aspen_core::{Key, Value};
+use aspen_core::{Key, StampPosition, TRANSACTION_OPERATIONS_MAX, Value, runtime};
 use aspen_txn::Transaction;
 use parking_lot::Mutex;
 
 use super::schedule::{self, ScheduleSlot};
-use super::{MessageId, Queue, keys};
+use super::{MessageId, MessageRef, Queue, keys};
 use crate::coordination::CoordinationError;
+
+// A slot's index has 16 bits for the number of the message.
+const _: () = assert!(TRANSACTION_OPERATIONS_MAX < u16::MAX as usize);
 
 /// The messages that a transaction has sent so far.
 #[derive(Default)]
@@ -40,10 +43,7 @@ impl Queue {
         body: Value,
         delay: Duration,
     ) -> Result<(), CoordinationError> {
-        let send = async |tx: Transaction| self.enqueue_in(&tx, body.clone(), delay);
-        // A new client compares its clock with the nodes' at its first request.
-        self.keyspace.store().learn_shards().await?;
-        self.keyspace.coordinator.database.run(send).await
+        self.submit(body, delay).await.map(drop)
     }
 
     /// Adds a message if and when the transaction commits. This reads nothing. The delay may be
@@ -60,22 +60,79 @@ impl Queue {
         body: Value,
         delay: Duration,
     ) -> Result<(), CoordinationError> {
-        let keyspace = &self.keyspace;
-        let due_ms = if delay.is_zero() { 0 } else { schedule::due_ms(keyspace.now_ms(), delay)? };
+        let (ready, position) = self.keyspace.unstamped_key(keys::READY);
+        if !delay.is_zero() {
+            return self.submit_in(tx, body, delay).map(drop);
+        }
+        if !tx.attachment::<Mutex<SentMessages>>().lock().ready.insert(ready.clone()) {
+            return self.schedule(tx, body, 0).map(drop);
+        }
+        self.store(tx, [ready, self.keyspace.unstamped_key(keys::BODY).0], position, body)
+    }
+
+    /// Like [`Queue::enqueue_after`], but returns a reference for [`Queue::cancel`].
+    ///
+    /// # Errors
+    /// As [`Queue::enqueue_after`].
+    pub async fn submit(
+        &self,
+        body: Value,
+        delay: Duration,
+    ) -> Result<MessageRef, CoordinationError> {
+        if delay.is_zero() {
+            return Ok(self.enqueue(body).await?.into());
+        }
+        let send = async |tx: Transaction| self.submit_in(&tx, body.clone(), delay);
+        // A new client compares its clock with the nodes' at its first request.
+        self.keyspace.store().learn_shards().await?;
+        self.keyspace.coordinator.database.run(send).await
+    }
+
+    /// Like [`Queue::enqueue_in`], but returns a reference for [`Queue::cancel`], which the same
+    /// transaction can store. Even without a delay, the message is ordered as a delayed one.
+    ///
+    /// # Errors
+    /// As [`Queue::enqueue_in`].
+    pub fn submit_in(
+        &self,
+        tx: &Transaction,
+        body: Value,
+        delay: Duration,
+    ) -> Result<MessageRef, CoordinationError> {
+        let due_ms = schedule::due_ms(self.keyspace.now_ms(), delay)?;
+        Ok(MessageRef::scheduled(self.schedule(tx, body.clone(), due_ms)?, &body))
+    }
+
+    fn schedule(
+        &self,
+        tx: &Transaction,
+        body: Value,
+        due_ms: u64,
+    ) -> Result<ScheduleSlot, CoordinationError> {
         let sent = tx.attachment::<Mutex<SentMessages>>();
         let mut sent = sent.lock();
-        let (ready, position) = keyspace.unstamped_key(keys::READY);
-        let ([state_key, body_key], position) = if delay.is_zero()
-            && sent.ready.insert(ready.clone())
-        {
-            ([ready, keyspace.unstamped_key(keys::BODY).0], position)
-        } else {
-            let slot = ScheduleSlot { due_ms, index: sent.scheduled, ..ScheduleSlot::default() };
-            sent.scheduled += 1;
-            let kinds = [keys::SCHEDULED, keys::SCHEDULED_BODY];
-            (kinds.map(|kind| keyspace.slot_key(kind, slot)), keyspace.slot_stamp_position())
-        };
+        // The random half tells equal messages of different commits apart.
+        let index = sent.scheduled << 16 | u32::from(runtime::random_u64() as u16);
+        let slot = ScheduleSlot { due_ms, index, ..ScheduleSlot::default() };
+        let kinds = [keys::SCHEDULED, keys::SCHEDULED_BODY];
+        let keys = kinds.map(|kind| self.keyspace.slot_key(kind, slot));
+        self.store(tx, keys, self.keyspace.slot_stamp_position(), body)?;
+        sent.scheduled += 1;
+        Ok(slot)
+    }
+
+    fn store(
+        &self,
+        tx: &Transaction,
+        [state_key, body_key]: [Key; 2],
+        position: StampPosition,
+        body: Value,
+    ) -> Result<(), CoordinationError> {
         tx.set_versionstamped(body_key, body, position)?;
-        Ok(tx.set_versionstamped(state_key, keys::ready_since(keyspace.now_ms())?, position)?)
+        Ok(tx.set_versionstamped(
+            state_key,
+            keys::ready_since(self.keyspace.now_ms())?,
+            position,
+        )?)
     }
 }

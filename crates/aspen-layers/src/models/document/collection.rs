@@ -8,21 +8,24 @@ use parking_lot::Mutex;
 
 use super::metadata::Metadata;
 use super::opened::OpenedCollection;
-use super::{CollectionOptions, DocumentError, name_of};
+use super::unknown_fields::KnownFields;
+use super::{CollectionOptions, DocumentError};
 use crate::index::{Intent, Keys};
 use crate::models::removal_mark::set_removal_mark;
 use crate::subspace::Subspace;
 
 /// A collection of JSON documents. Cheap to clone; clones share one handle.
 ///
-/// A handle can be long-lived: if the options change, its next write uses the new ones.
+/// A handle can be long-lived: if the options change, its next write uses the new ones. Once
+/// the collection is dropped, the handle fails with [`DocumentError::NoCollection`], even if
+/// another collection gets its name.
 #[derive(Clone)]
 pub struct Collection {
     inner: Arc<Inner>,
     /// The index that queries must use.
     pub(super) named_index: Option<String>,
-    /// Its path, for the log, if it was opened by that.
-    pub(super) name: Option<Arc<str>>,
+    /// The fields of the Rust type that it is read as.
+    pub(super) known_fields: Option<Arc<KnownFields>>,
     /// See [`Collection::filling_id_field`].
     pub(super) fills_id_field: bool,
 }
@@ -60,7 +63,7 @@ impl Collection {
         metadata.definition()?.validate()?;
         let key = Metadata::key(subspace)?;
         if tx.get(&key).await?.is_some() {
-            return Err(DocumentError::CollectionExists { name: name_of(subspace) });
+            return Err(DocumentError::CollectionExists { name: subspace.described() });
         }
         Ok(tx.set(key, metadata.encode()?)?)
     }
@@ -98,7 +101,12 @@ impl Collection {
         let opened = Box::pin(OpenedCollection::newest(intent, database, subspace)).await?;
         let (database, subspace) = (database.clone(), subspace.clone());
         let inner = Inner { database, subspace, opened: Mutex::new(Arc::new(opened)) };
-        Ok(Self { inner: Arc::new(inner), named_index: None, name: None, fills_id_field: false })
+        Ok(Self {
+            inner: Arc::new(inner),
+            named_index: None,
+            known_fields: None,
+            fills_id_field: false,
+        })
     }
 
     /// The database that it is part of.
@@ -186,9 +194,10 @@ impl Collection {
         Self { fills_id_field: true, ..self.clone() }
     }
 
-    pub(super) fn named(mut self, path: &[String]) -> Self {
-        self.name = Some(path.join("/").into());
-        self
+    /// Returns whether this handle knows that a document has had a top-level field.
+    #[doc(hidden)]
+    pub fn has_had_field(&self, name: &str) -> bool {
+        self.opened().fields.has_seen(name)
     }
 
     pub(crate) fn opened(&self) -> Arc<OpenedCollection> {

@@ -10,6 +10,7 @@ use super::{Collection, CollectionOptions, DocumentError};
 use crate::directory::{Directory, DirectoryError, DirectoryLayer};
 use crate::index::Intent;
 use crate::models::document_layout::LAYER;
+use crate::subspace::Subspace;
 use crate::{Namespace, RemovalProgress};
 
 /// The most keys that one transaction of a drop removes.
@@ -64,7 +65,7 @@ impl Collections {
             Ok(directory)
         };
         let directory = database.run(create).await?;
-        Ok(Collection::open(database, directory.subspace()).await?.named(&path))
+        Collection::open(database, &named_subspace(&directory)).await
     }
 
     /// Opens a collection.
@@ -79,11 +80,11 @@ impl Collections {
     ) -> Result<Collection, DocumentError> {
         let path = names(path);
         let directory = database.run(async |tx| self.directory(&tx, &path).await).await?;
-        match Collection::open(database, directory.subspace()).await {
+        match Collection::open(database, &named_subspace(&directory)).await {
             Err(DocumentError::NoCollection { .. }) => {
                 Err(DocumentError::NoCollection { name: dropping(&path) })
             }
-            opened => Ok(opened?.named(&path)),
+            opened => opened,
         }
     }
 
@@ -103,7 +104,7 @@ impl Collections {
         path: &[String],
     ) -> Result<Collection, DocumentError> {
         let directory = database.run(async |tx| self.directory(&tx, path).await).await?;
-        Collection::open_for(Intent::Inspect, database, directory.subspace()).await
+        Collection::open_for(Intent::Inspect, database, &named_subspace(&directory)).await
     }
 
     /// Returns `path`, unless only its other spelling is a collection. The command line reads the
@@ -281,6 +282,10 @@ impl Collections {
         self.directories.remove(tx, path).await?;
         Ok((page.entries.len(), None))
     }
+}
+
+fn named_subspace(directory: &Directory) -> Subspace {
+    directory.subspace().named(&directory.path().join("/"))
 }
 
 /// Names a collection whose drop is running or was interrupted, for an error.

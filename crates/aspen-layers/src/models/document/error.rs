@@ -239,6 +239,10 @@ impl From<IndexError> for DocumentError {
     fn from(error: IndexError) -> Self {
         match error {
             IndexError::NotUnique { index, values, other, .. } => {
+                // These are the index forms of all lists and of all objects.
+                let list = "<any list; to index its items, end the field's path with [*]>";
+                let object = "<any object; to compare objects, index their fields>";
+                let values = values.replace(r#"b"[""#, list).replace(r#"b"{""#, object);
                 Self::NotUnique { index, values, other: id_in(&other) }
             }
             IndexError::Exists { key } => match DocumentId::new(id_in(&key)) {

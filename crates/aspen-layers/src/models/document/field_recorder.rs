@@ -39,6 +39,12 @@ impl FieldRecorder {
         committed.as_ref().is_none_or(|list| list.differs_from_id && list.differs_from_integer_id)
     }
 
+    /// Returns whether this handle knows that a document has had a top-level field.
+    pub(super) fn has_seen(&self, field: &str) -> bool {
+        let committed = self.committed.lock();
+        committed.as_ref().is_some_and(|list| list.names().iter().any(|name| name == field))
+    }
+
     /// Makes no request unless a field is new to this handle.
     pub(super) async fn record(
         &self,

@@ -35,17 +35,27 @@ impl Collection {
         observe: impl FnMut(Progress),
     ) -> Result<Progress, DocumentError> {
         let name = index.name.clone();
-        if !self.refresh().await?.metadata.options.indexes.contains(&index) {
+        let began = self.refresh().await?;
+        if !began.metadata.options.indexes.contains(&index) {
             self.add_index(index).await?;
         }
-        let built = self.build_index(&name, observe).await;
-        if let Err(
-            DocumentError::NotUnique { .. } | DocumentError::Invalid(_) | DocumentError::Pack(_),
-        ) = built
-        {
-            self.drop_index(&name).await?;
+        let error = match self.build_index(&name, observe).await {
+            Ok(progress) => return Ok(progress),
+            Err(error) => error,
+        };
+        if !matches!(
+            error,
+            DocumentError::NotUnique { .. } | DocumentError::Invalid(_) | DocumentError::Pack(_)
+        ) {
+            let since = began.metadata.generation;
+            return Err(self.build_failure(&name, since).await.ok().flatten().unwrap_or(error));
         }
-        built
+        // Without the note, others only get a less helpful error.
+        let _ = self.note_build_failure(&name, &error).await;
+        match self.drop_index(&name).await {
+            Ok(()) | Err(DocumentError::Index(IndexError::NoSuchIndex { .. })) => Err(error),
+            Err(other) => Err(other),
+        }
     }
 
     /// Builds an index online, without blocking writes. The step size adapts to the store's load,

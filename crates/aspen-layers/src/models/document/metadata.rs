@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::codec::DocumentCodec;
 use super::schema::Schema;
-use super::{DocumentError, DocumentIndex, name_of};
+use super::{DocumentError, DocumentIndex};
 use crate::index::{CollectionDefinition, Placement};
 use crate::models::document_layout::{FORMAT, metadata_key, placement};
 use crate::subspace::Subspace;
@@ -82,8 +82,8 @@ impl Metadata {
         stored: Option<StoredValue>,
     ) -> Result<Self, DocumentError> {
         match stored {
-            Some(stored) => Self::decode(&name_of(subspace), &stored),
-            None => Err(DocumentError::NoCollection { name: name_of(subspace) }),
+            Some(stored) => Self::decode(&subspace.described(), &stored),
+            None => Err(DocumentError::NoCollection { name: subspace.described_as_gone() }),
         }
     }
 

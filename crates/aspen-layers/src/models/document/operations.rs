@@ -1,6 +1,11 @@
 //! Reads and writes of documents by their ids.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aspen_core::runtime::boxed;
 use aspen_txn::Transaction;
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::codec::Body;
@@ -8,6 +13,9 @@ use super::metadata::Metadata;
 use super::opened::{DocumentWrite, is_outdated};
 use super::{Collection, Document, DocumentError, DocumentId, Patch};
 use crate::index::Reader;
+
+#[derive(Default)]
+struct DocumentLocks(Mutex<BTreeMap<String, Arc<futures_util::lock::Mutex<()>>>>);
 
 impl Collection {
     /// Inserts a document with a generated id, which sorts after older ones.
@@ -113,12 +121,32 @@ impl Collection {
         id: &DocumentId,
         patch: &Patch,
     ) -> Result<Value, DocumentError> {
-        let Some(old) = self.get(tx, id).await? else {
-            return Err(DocumentError::Missing { id: id.clone() });
-        };
-        let patched = patch.apply(old.value()?)?;
-        self.write(tx, vec![DocumentWrite::Put(id, &patched)]).await?;
-        Ok(patched)
+        let patched = self.modify(tx, id, |old| {
+            let patched = patch.apply(old.value()?)?;
+            Ok::<_, DocumentError>((patched.clone(), patched))
+        });
+        patched.await?.ok_or_else(|| DocumentError::Missing { id: id.clone() })
+    }
+
+    /// Replaces a document with the first result of `change`, and returns the second. Concurrent
+    /// calls in one transaction take turns, because they would overwrite each other.
+    ///
+    /// # Errors
+    /// As [`Collection::insert`], and those of `change`.
+    #[doc(hidden)]
+    pub async fn modify<T, E: From<DocumentError>>(
+        &self,
+        tx: &Transaction,
+        id: &DocumentId,
+        change: impl FnOnce(Document) -> Result<(Value, T), E>,
+    ) -> Result<Option<T>, E> {
+        let locks = tx.attachment::<DocumentLocks>();
+        let lock = locks.0.lock().entry(id.to_string()).or_default().clone();
+        let _alone = lock.lock().await;
+        let Some(old) = self.get(tx, id).await? else { return Ok(None) };
+        let (new, result) = change(old)?;
+        self.write(tx, vec![DocumentWrite::Put(id, &new)]).await?;
+        Ok(Some(result))
     }
 
     /// Deletes a document; returns whether it existed.
@@ -139,10 +167,11 @@ impl Collection {
         self.opened().body(document).map(drop)
     }
 
-    /// Reads a document: a single key, unless the document is large.
+    /// Reads a document: a single key, unless the document is large or absent.
     ///
     /// # Errors
-    /// When the read fails; [`DocumentError::Index`] when the stored value is not a document.
+    /// When the read fails; [`DocumentError::Index`] when the stored value is not a document;
+    /// [`DocumentError::NoCollection`] when the collection was dropped.
     pub async fn get(
         &self,
         reader: impl Into<Reader>,
@@ -163,14 +192,35 @@ impl Collection {
         ids: &[DocumentId],
     ) -> Result<Vec<Option<Document>>, DocumentError> {
         let keys: Vec<_> = ids.iter().map(DocumentId::key).collect();
-        let found = self.opened().records.get_many(reader, &keys).await?;
+        let reader = reader.into();
+        let found = self.opened().records.get_many(&reader, &keys).await?;
+        if let Some(absent) = found.iter().position(Option::is_none) {
+            self.require_existing(&reader, &ids[absent]).await?;
+        }
         let found = ids.iter().zip(found);
         Ok(found.map(|(id, body)| body.map(|body| Document::of(id.clone(), body))).collect())
     }
 
+    /// Fails if the collection was dropped: another one with its name may have the document.
+    #[boxed]
+    async fn require_existing(
+        &self,
+        reader: &Reader,
+        id: &DocumentId,
+    ) -> Result<(), DocumentError> {
+        let opened = self.opened();
+        let records = &opened.records.inner;
+        let catalog = [records.keys[records.partition_of(&id.key())?].catalog_key()?];
+        if reader.without_conflicts().get_many(&catalog).await?.iter().all(Option::is_none) {
+            // The reader's state may be older than the collection.
+            self.database().run(async |tx| Metadata::read(&tx, self.subspace()).await).await?;
+        }
+        Ok(())
+    }
+
     /// Executes writes. The index layer rejects those of an outdated handle before anything is
     /// written, so they can be repeated with the newest options.
-    async fn write(
+    pub(super) async fn write(
         &self,
         tx: &Transaction,
         writes: Vec<DocumentWrite<'_>>,

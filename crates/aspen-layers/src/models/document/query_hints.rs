@@ -40,9 +40,11 @@ impl Collection {
             }
             catalogs = opened.records.inner.catalogs(reader).await.map_err(QueryError::from)?;
         }
+        if let Some(known) = &self.known_fields {
+            known.warn_of_others(query, &opened);
+        }
         let mut hints = QueryHints {
             index: self.named_index.clone(),
-            name: self.name.clone(),
             catalogs: Some(catalogs.into()),
             ..QueryHints::default()
         };

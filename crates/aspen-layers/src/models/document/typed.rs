@@ -1,12 +1,15 @@
 //! Typed collections: documents as values of a Rust type.
 
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use aspen_txn::Transaction;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::merge::with_unknown_fields;
+use super::unknown_fields::KnownFields;
 use super::{Collection, CollectionOptions, Document, DocumentError, DocumentId, DocumentIndex};
 use crate::index::Reader;
 
@@ -80,7 +83,8 @@ impl<T> Clone for TypedCollection<T> {
 
 impl<T: DocumentType> TypedCollection<T> {
     /// A typed view of a collection.
-    pub fn new(collection: Collection) -> Self {
+    pub fn new(mut collection: Collection) -> Self {
+        collection.known_fields = KnownFields::of::<T>().map(Arc::new);
         Self { collection, of: PhantomData }
     }
 
@@ -141,7 +145,8 @@ impl<T: DocumentType> TypedCollection<T> {
     }
 
     /// Reads the value with the given id, modifies it and writes it back; returns the new value.
-    /// This all happens in the transaction, so no concurrent change is lost.
+    /// This all happens in the transaction, so no concurrent change is lost. Stored fields that the
+    /// type does not know are kept, at any depth.
     ///
     /// # Errors
     /// [`DocumentError::Missing`] when there is none; otherwise as [`Collection::replace`].
@@ -151,11 +156,28 @@ impl<T: DocumentType> TypedCollection<T> {
         id: &DocumentId,
         change: impl FnOnce(&mut T),
     ) -> Result<T, DocumentError> {
-        let found = self.get(tx, id).await?;
-        let mut value = found.ok_or_else(|| DocumentError::Missing { id: id.clone() })?;
-        change(&mut value);
-        self.replace(tx, id, &value).await?;
-        Ok(value)
+        let change = |value: &mut T| {
+            change(value);
+            Ok::<_, DocumentError>(())
+        };
+        let updated = self.collection.modify(tx, id, |old| Self::changed(&old, change)).await?;
+        updated.ok_or_else(|| DocumentError::Missing { id: id.clone() })
+    }
+
+    /// Changes a document as a `T`. Returns the JSON to store, and the value.
+    ///
+    /// # Errors
+    /// [`DocumentError::OtherType`], and those of `change`.
+    #[doc(hidden)]
+    pub fn changed<E: From<DocumentError>>(
+        stored: &Document,
+        change: impl FnOnce(&mut T) -> Result<(), E>,
+    ) -> Result<(Value, T), E> {
+        let mut value = stored.to()?;
+        let before = json(&value)?;
+        change(&mut value)?;
+        let reread = |stored: &Value| json(&T::deserialize(stored).ok()?).ok();
+        Ok((with_unknown_fields(&stored.value()?, &before, json(&value)?, &reread), value))
     }
 
     /// Deletes the value with the given id; returns whether it existed.

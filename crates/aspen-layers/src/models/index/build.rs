@@ -1,9 +1,7 @@
 //! Online index builds, which run while the collection is written.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::pacing::{Clients, Throttle};
 use aspen_core::{Key, runtime};
 use aspen_txn::{Transaction, TransactionError};
 use futures_util::future;
@@ -16,9 +14,6 @@ use super::statistics::decode_count;
 use super::{Codec, Collection, IndexError, IndexState, Progress, Reader};
 use crate::RemovalProgress;
 
-/// Indexing a record costs about as much as copying this many bytes.
-const RECORD_COST_BYTES: usize = 500;
-
 /// An incremental build of one index. Each step is a transaction that also stores the progress. A
 /// build can be dropped between steps or during one, and another can resume it at any later time.
 /// Concurrent builds of the same index are safe, but barely faster.
@@ -26,8 +21,6 @@ pub struct IndexBuild<C: Codec> {
     collection: Collection<C>,
     name: String,
     pace: Pace,
-    /// Made after the first step that indexes records, so that empty collections need none.
-    throttle: Option<Arc<Throttle>>,
     partition: usize,
     /// Failed attempts since the last successful one.
     failures: u32,
@@ -53,7 +46,6 @@ impl<C: Codec> Collection<C> {
             collection: self.clone(),
             name: name.into(),
             pace: Pace::default(),
-            throttle: None,
             partition: 0,
             failures: 0,
             ahead: None,
@@ -148,17 +140,6 @@ impl<C: Codec> IndexBuild<C> {
         Ok(sum)
     }
 
-    async fn yield_to_clients(&mut self, records: usize) {
-        if self.throttle.is_none() && records > 0 {
-            let store = self.collection.inner.database.store().clone();
-            self.throttle = Some(Throttle::yielding_to(store, Clients::Others).await);
-        }
-        if let Some(throttle) = &self.throttle {
-            self.pace.shrink_to(throttle.step_bytes() / RECORD_COST_BYTES);
-            throttle.wait(records * RECORD_COST_BYTES).await;
-        }
-    }
-
     async fn done(&mut self, step: StepOutcome, took: Duration) {
         self.failures = 0;
         if let StepOutcome::Cleared(_, last) = &step {
@@ -175,7 +156,7 @@ impl<C: Codec> IndexBuild<C> {
                     self.ahead = None;
                     runtime::sleep(rest).await;
                 }
-                self.yield_to_clients(worked).await;
+                self.pace.yield_to_clients(&self.collection.inner.database, worked).await;
             }
         }
     }

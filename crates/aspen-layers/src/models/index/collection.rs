@@ -373,6 +373,6 @@ impl<C: Codec> CollectionInner<C> {
 
     /// The error when a partition has no catalog, since the collection was dropped.
     pub(crate) fn no_collection(&self) -> IndexError {
-        IndexError::NoCollection { name: self.subspace.described() }
+        IndexError::NoCollection { name: self.subspace.described_as_gone() }
     }
 }

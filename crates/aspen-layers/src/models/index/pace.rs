@@ -1,6 +1,13 @@
 //! Adaptive step sizes and pauses of background work.
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use aspen_core::pacing::{Clients, Throttle};
+use aspen_txn::Database;
+
+/// Indexing a record costs about as much as copying this many bytes.
+const RECORD_COST_BYTES: usize = 500;
 
 /// The number of records or entries in the first step, and the least to which slow steps shrink: if
 /// so few take long, the time is spent on round trips, and smaller steps would need more of them.
@@ -22,18 +29,19 @@ const REST_MAX: Duration = Duration::from_secs(1);
 
 /// Adapts the size of steps: they grow until they take the target duration, halve when they
 /// conflict with writes, and are followed by a pause of their own duration when the store is busy.
-#[derive(Clone, Debug)]
 pub(crate) struct Pace {
     size: usize,
     size_max: usize,
     /// The fastest step so far, in seconds for each record. It is raised slowly over time, since
     /// the store may have grown.
     best: Option<f64>,
+    /// Made after the first step that has records, so that empty collections need none.
+    throttle: Option<Arc<Throttle>>,
 }
 
 impl Default for Pace {
     fn default() -> Self {
-        Self { size: FIRST, size_max: STEP_MAX, best: None }
+        Self { size: FIRST, size_max: STEP_MAX, best: None, throttle: None }
     }
 }
 
@@ -72,6 +80,18 @@ impl Pace {
         match each > best * BUSY_FACTOR {
             true => took.min(REST_MAX),
             false => Duration::ZERO,
+        }
+    }
+
+    /// Waits after a step while other clients' requests are slow.
+    pub(crate) async fn yield_to_clients(&mut self, database: &Database, records: usize) {
+        if self.throttle.is_none() && records > 0 {
+            let store = database.store().clone();
+            self.throttle = Some(Throttle::yielding_to(store, Clients::Others).await);
+        }
+        if let Some(throttle) = self.throttle.clone() {
+            self.shrink_to(throttle.step_bytes() / RECORD_COST_BYTES);
+            throttle.wait(records * RECORD_COST_BYTES).await;
         }
     }
 

@@ -257,7 +257,7 @@ impl<C: Codec> Collection<C> {
         choice: Choice,
         select: Option<Vec<String>>,
     ) -> Execution<C> {
-        let work = QueryWork::new(self.hints.name.clone());
+        let work = QueryWork::default();
         Execution { inner: self.inner.clone(), reader, query, select, choice, work }
     }
 

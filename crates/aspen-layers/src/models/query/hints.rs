@@ -9,8 +9,6 @@ use crate::index::Catalog;
 pub(crate) struct QueryHints {
     /// The index that queries must use.
     pub(crate) index: Option<String>,
-    /// The collection's name, for the log.
-    pub(crate) name: Option<Arc<str>>,
     /// The catalogs in the state that the query reads, if they were read already.
     pub(crate) catalogs: Option<Arc<[Catalog]>>,
     /// Conditions that follow from the query's filter.

@@ -1,6 +1,5 @@
 //! Logs the queries that read far more records than they return.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aspen_core::trace::SlowQuery;
@@ -12,16 +11,11 @@ use crate::index::{Codec, CollectionInner, IndexDefinition};
 /// The work of one query so far.
 #[derive(Default)]
 pub(crate) struct QueryWork {
-    collection: Option<Arc<str>>,
     read: AtomicU64,
     returned: AtomicU64,
 }
 
 impl QueryWork {
-    pub(crate) fn new(collection: Option<Arc<str>>) -> Self {
-        Self { collection, ..Self::default() }
-    }
-
     pub(crate) fn count_read(&self) {
         self.read.fetch_add(1, Ordering::Relaxed);
     }
@@ -44,10 +38,6 @@ impl QueryWork {
             names => format!("index {names}"),
         };
         plan += if choice.sorts { ", sorted in memory" } else { "" };
-        let name = self
-            .collection
-            .as_deref()
-            .map_or_else(|| collection.subspace.described(), str::to_owned);
         let mut helpful = helpful_fields(query, collection.codec.key_fields());
         let is_known = |index: &IndexDefinition<C>| {
             index.columns.iter().map(|it| &it.path[..]).take(helpful.len()).eq(helpful.clone())
@@ -55,7 +45,7 @@ impl QueryWork {
         if collection.indexes.iter().any(is_known) {
             helpful.clear();
         }
-        slow.log(&name, &plan, &helpful);
+        slow.log(&collection.subspace.described(), &plan, &helpful);
     }
 }
 

@@ -168,13 +168,14 @@ async fn the_schedule_has_the_documented_keys() {
         let sent = Versionstamp::of(tx.commit().await.unwrap().unwrap());
         let (retry, now_ms) = (Versionstamp::of(id.revision()), runtime::unix_time_ms());
         let due = (now_ms + 1_001).to_be_bytes();
+        let entries = process.store.scan(ScanRequest::new(KeyRange::all())).await.unwrap().entries;
+        let random = entries[1].key.as_bytes().last_chunk::<2>().unwrap();
         let expected: [&[&[u8]]; 4] = [
             &[&[0], &due, retry.as_bytes(), &[0xff; 4], b"=", &[1, 0, 0, 0]],
-            &[&[0], &due, sent.as_bytes(), &[0; 4], b"=", &now_ms.to_le_bytes()],
+            &[&[0], &due, sent.as_bytes(), &[0; 2], random, b"=", &now_ms.to_le_bytes()],
             &[&[4], retry.as_bytes(), b"=retry"],
-            &[&[6], &due, sent.as_bytes(), &[0; 4], b"=delayed"],
+            &[&[6], &due, sent.as_bytes(), &[0; 2], random, b"=delayed"],
         ];
-        let entries = process.store.scan(ScanRequest::new(KeyRange::all())).await.unwrap().entries;
         let found = entries.iter().map(|entry| {
             let suffix = entry.key.as_bytes().strip_prefix(b"coordination/queue/jobs\0").unwrap();
             [suffix, b"=", entry.value.as_bytes()].concat()
