@@ -172,13 +172,10 @@ impl Database {
         self.0.with(|db| Cursor::scan::<Data, Data>(db, db.prefix(prefix), options))
     }
 
-    fn watch(&self, prefix: Data, after: Option<&str>) -> Result<Call> {
-        let after = feed::parse_position(after)?;
+    fn watch(&self, prefix: Data, arguments: feed::FeedArguments) -> Result<Call> {
+        let options = feed::options(arguments)?;
         self.0.call(|db| async move {
-            let watch = match &after {
-                Some(position) => db.watch_after(prefix, position).await?,
-                None => db.watch(prefix).await?,
-            };
+            let watch = db.watch_with(prefix, &options).await?;
             Ok(feed::of_keys::<Data, Data>(&db, watch))
         })
     }

@@ -9,6 +9,7 @@ use futures_util::{TryFutureExt, TryStreamExt};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 
+use crate::bulk::BulkRun;
 use crate::call::Call;
 use crate::connection::Handle;
 use crate::convert::{Data, DocumentJson, JsonText, decode_json, into_python, to_count};
@@ -141,6 +142,10 @@ impl Collection {
         Ok(Self(view.attach(View { documents, reader: view.reader.clone() })))
     }
 
+    fn has_had_field(&self, name: &str) -> Result<bool> {
+        self.0.with(|view| Ok(view.documents.has_had_field(name)))
+    }
+
     fn generate_id(&self) -> Result<String> {
         self.0.with(|_| Ok(DocumentId::generate().to_string()))
     }
@@ -189,10 +194,10 @@ impl Collection {
         })
     }
 
-    fn watch(&self, after: Option<&str>) -> Result<Call> {
-        let after = feed::parse_position(after)?;
+    fn watch(&self, arguments: feed::FeedArguments) -> Result<Call> {
+        let options = feed::options(arguments)?;
         self.0.call(|view| async move {
-            let feed = view.documents.watch(view.connection.db.client(), after.as_ref()).await?;
+            let feed = view.documents.watch_with(view.connection.db.client(), &options).await?;
             Ok(feed::of_documents(&view, feed))
         })
     }
@@ -249,6 +254,14 @@ impl Collection {
             Ok(view.documents.explain(view.reader().await?, query.0).await?.to_string())
         });
         call?.spawned()
+    }
+
+    fn bulk(&self, query: QueryArgument, name: Option<String>) -> Result<BulkRun> {
+        self.0.with(|view| {
+            let change = view.documents.bulk(query.0.filter);
+            let change = name.into_iter().fold(change, layer::BulkChange::named);
+            Ok(BulkRun(view.attach(layer::BulkRun::new(change).into())))
+        })
     }
 
     fn set_schema(&self, schema: Option<DocumentJson>) -> Result<Call> {

@@ -6,6 +6,7 @@
 //! Architecture invariant: the runtime's threads never enter the interpreter, and futures hold no
 //! Python objects. The interpreter can therefore exit at any time.
 
+mod bulk;
 mod call;
 mod connection;
 mod convert;
@@ -34,10 +35,12 @@ mod transaction;
 mod _native {
     #[pymodule_export]
     use crate::{
+        bulk::BulkRun,
         call::Call,
         cursor::Cursor,
         database::{Database, close_all, connect, memory, open},
         documents::Collection,
+        feed::FeedSource,
         guard::{Election, Guard},
         log_queue::drain_log,
         notifier::Notifier,

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aspen_db::Bytes;
-use aspen_db::coordination::{self, MessageId, QueueOptions};
+use aspen_db::coordination::{self, MessageId, MessageRef, QueueOptions};
 use aspen_db::raw::core::Revision;
 use pyo3::prelude::*;
 use tokio::sync::RwLock;
@@ -40,15 +40,48 @@ impl Queue {
     }
 
     fn send(&self, body: Data, delay: Option<Seconds>) -> Result<Call> {
-        self.0.call(|queue| async move { Ok(queue.send_after(body, or_zero(delay)).await?) })
+        self.0
+            .call(|queue| async move { Ok(queue.submit(body, or_zero(delay)).await?.to_string()) })
     }
 
-    fn send_in(&self, tx: &Transaction, body: Data, delay: Option<Seconds>) -> Result<()> {
+    /// Only a delayed message has a reference before the commit.
+    fn send_in(
+        &self,
+        tx: &Transaction,
+        body: Data,
+        delay: Option<Seconds>,
+    ) -> Result<Option<String>> {
         let queue = self.0.get()?;
         tx.0.with(|tx| {
             tx.require_same_database(queue)?;
-            Ok(tx.queue(queue).send_after(body, or_zero(delay))?)
+            match or_zero(delay) {
+                Duration::ZERO => Ok(tx.queue(queue).send(body).map(|()| None)?),
+                delay => Ok(Some(tx.queue(queue).submit(body, delay)?.to_string())),
+            }
         })
+    }
+
+    fn cancel(&self, message: &str) -> Result<Call> {
+        let message: MessageRef = message.parse()?;
+        self.0.call(|queue| async move { Ok(queue.cancel(message).await?) })
+    }
+
+    fn cancel_in(&self, tx: &Transaction, message: &str) -> Result<Call> {
+        let (message, tx) = (message.parse::<MessageRef>()?, tx.0.get()?.clone());
+        tx.require_same_database(self.0.get()?)?;
+        self.0.call(|queue| async move { Ok(tx.queue(&queue).cancel(message).await?) })
+    }
+
+    fn purge(&self) -> Result<Call> {
+        self.0.call(|queue| async move { Ok(queue.purge().await?) })?.spawned()
+    }
+
+    fn destroy(&self) -> Result<Call> {
+        self.0.call(|queue| async move { Ok(queue.destroy().await?) })?.spawned()
+    }
+
+    fn discard_all(&self) -> Result<Call> {
+        self.0.call(|queue| async move { Ok(queue.discard_all().await?) })?.spawned()
     }
 
     /// Waits for a message. The result is `None` after a timeout.
@@ -81,9 +114,11 @@ impl Queue {
     fn dead_letters(&self, limit: i64) -> Result<Call> {
         let limit = to_count("limit", limit)?;
         self.0.call(|queue| async move {
-            let letters = queue.dead_letters(limit).await?.into_iter();
-            let letters = letters
-                .map(|dead| (dead.id.revision().get(), Data(dead.body.into()), dead.attempts));
+            let letters = queue.dead_letters(limit).await?;
+            let reasons = queue.failure_reasons(&letters).await?;
+            let letters = letters.into_iter().zip(reasons).map(|(dead, reason)| {
+                (dead.id.revision().get(), Data(dead.body.into()), dead.attempts, reason)
+            });
             Ok(letters.collect::<Vec<_>>())
         })
     }
@@ -123,23 +158,25 @@ impl Message {
     }
 
     /// Acknowledges or returns the message. Unless it is `required`, a second call does nothing.
-    fn settle(&self, ack: bool, required: bool) -> Result<Call> {
+    #[pyo3(signature = (ack, required, reason=None))]
+    fn settle(&self, ack: bool, required: bool, reason: Option<String>) -> Result<Call> {
         let has_transaction = self.has_transaction.load(Ordering::Relaxed);
         self.unsettled.call(|slot| async move {
             match slot.write().await.take() {
                 // If that transaction did not commit, the work is not done.
                 Some(_) if ack && !required && has_transaction => Ok(()),
                 Some(message) if ack => Ok(message.ack().await?),
-                Some(message) => Ok(message.nack().await?),
+                Some(message) => Ok(with_reason(message, reason).nack().await?),
                 None if required => Err(settled()),
                 None => Ok(()),
             }
         })
     }
 
-    fn nack_after(&self, delay: Seconds) -> Result<Call> {
+    fn nack_after(&self, delay: Seconds, reason: Option<String>) -> Result<Call> {
         self.unsettled.call(|slot| async move {
-            Ok(slot.write().await.take().ok_or_else(settled)?.nack_after(delay.0).await?)
+            let message = slot.write().await.take().ok_or_else(settled)?;
+            Ok(with_reason(message, reason).nack_after(delay.0).await?)
         })
     }
 
@@ -157,6 +194,10 @@ impl Message {
             Ok(slot.read().await.as_ref().ok_or_else(settled)?.extend(visibility.0).await?)
         })
     }
+}
+
+fn with_reason(message: coordination::Message, reason: Option<String>) -> coordination::Message {
+    reason.into_iter().fold(message, coordination::Message::with_reason)
 }
 
 fn settled() -> Failure {

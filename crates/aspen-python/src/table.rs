@@ -102,13 +102,10 @@ impl Table {
         self.0.call(|table| async move { Ok(each_found(table.get_many(keys).await?)) })
     }
 
-    fn watch(&self, after: Option<&str>) -> Result<Call> {
-        let after = feed::parse_position(after)?;
+    fn watch(&self, arguments: feed::FeedArguments) -> Result<Call> {
+        let options = feed::options(arguments)?;
         self.0.call(|table| async move {
-            let watch = match &after {
-                Some(position) => table.watch_after(position).await?,
-                None => table.watch().await?,
-            };
+            let watch = table.watch_with(&options).await?;
             Ok(feed::of_keys::<Key, JsonText>(&table, watch))
         })
     }

@@ -20,7 +20,7 @@ from aspen_db._messages import DeadLetter, QueueCounts, TransactionQueue
 from aspen_db._native import VERSION as _VERSION
 from aspen_db._query import Condition, Field, Index, field
 from aspen_db._samples import Point, Sample
-from aspen_db._types import Change, Data, Document, Duration, Page, QueueStatus, Rows
+from aspen_db._types import Change, Data, Document, Duration, Page, Progress, QueueStatus, Rows
 from aspen_db.errors import (
     ClosedError,
     ConflictError,
@@ -73,6 +73,7 @@ __all__ = [
     "OutcomeUnknownError",
     "Page",
     "Point",
+    "Progress",
     "Queue",
     "QueueCounts",
     "QueueStatus",

@@ -121,6 +121,11 @@ def cleanup_after(error_type: object) -> AbstractContextManager[None]:
     return suppress(Error) if error_type else nullcontext()
 
 
+def add_note(error: Exception, note: str) -> None:
+    """Like `Exception.add_note`, which Python 3.10 lacks."""
+    vars(error).setdefault("__notes__", []).append(note)
+
+
 def in_time(result: T | None, what: str) -> T:
     if not result:
         raise TimeoutError(f"timed out waiting for {what}")

@@ -6,6 +6,7 @@ import base64
 import json
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from copy import deepcopy
 from typing import Any, Generic
 from uuid import UUID
 
@@ -164,6 +165,15 @@ class DocumentCodec(Generic[T]):
         if not isinstance(fields, dict):
             raise InvalidError("the patched document is not a JSON object")
         return self._revised(stored, fields)
+
+    def rewritten(self, stored: Document, function: Callable[[Document], Any]) -> Document | None:
+        """Let `function` change the stored JSON. Return None if it has not."""
+        copy = Document(deepcopy(dict(stored)), stored.id)
+        result = function(copy)
+        if result is not None and not isinstance(result, dict):
+            raise TypeError("`function` must modify the dict in place, or return a new one")
+        fields = copy if result is None else result
+        return None if same(fields, stored) else self._revised(stored, fields)
 
     def _revised(self, stored: Document, value: Any) -> Document:
         return Document(self.encode(value, stored.id, str, stored)[1], stored.id)

@@ -13,8 +13,9 @@ from aspen_db import _native
 from aspen_db._base import WatchBase
 from aspen_db._types import Change, Duration, K, V
 
-# A key, its value and whether it was deleted; and the position if a batch ends here.
-Step: TypeAlias = tuple[tuple[Any, Any, bool] | None, str | None]
+# A key, its value, whether it was deleted and its previous value; the position if a transaction
+# ends here; and whether a batch does.
+Step: TypeAlias = tuple[tuple[Any, Any, bool, Any] | None, str | None, bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,14 +25,19 @@ class Batch(Generic[K, V]):
     changes: list[Change[K, V]]
     position: str
 
+    @property
+    def copying(self) -> bool:
+        """Whether the copy that `initial=True` asks for is still incomplete after this batch."""
+        return self.position.endswith("~")
+
 
 class FeedBase(WatchBase[Change[K, V]]):
     def __init__(
         self,
-        started: tuple[_native.Cursor[Step], str],
+        started: tuple[_native.Cursor[Step], str, _native.FeedSource],
         decode_value: Callable[[Any], V] = lambda value: value,
     ) -> None:
-        cursor, self._position = started
+        cursor, self._position, self._source = started
         # Not a method, whose reference cycle would keep an abandoned watch open.
         super().__init__(cursor, lambda fields: _change(decode_value, *fields))
         # Kept here, so that a timeout or a cancellation within a batch loses nothing.
@@ -44,29 +50,38 @@ class FeedBase(WatchBase[Change[K, V]]):
 
     def _pop_change(self) -> list[Any] | None:
         while self._steps:
-            fields, end = self._steps.popleft()
+            fields, end, _ = self._steps.popleft()
             self._position = end or self._position
             if fields:
                 return [(*fields, self._position)]
         return None
 
     def _pop_batch(self) -> Batch[K, V] | None:
-        position = self._steps[-1][1] if self._steps else None
-        if not position:
+        if not (self._steps and self._steps[-1][2]):
             return None
-        # If one value does not fit the model, the batch stays, so that the others are not lost.
-        changes = [
-            self._decode((*fields, end or self._position)) for fields, end in self._steps if fields
-        ]
-        self._steps.clear()
+        changes: list[Change[K, V]] = []
+        position, steps, whole = self._position, 0, 0
+        for count, (fields, end, _) in enumerate(self._steps, 1):
+            try:
+                changes += [self._decode((*fields, end or position))] if fields else []
+            except Exception:
+                # A transaction that does not fit the model stays, so that none of it is lost.
+                if not steps:
+                    raise
+                break
+            if end:
+                position, steps, whole = end, count, len(changes)
+        for _ in range(steps):
+            self._steps.popleft()
         self._position = position
-        return Batch(changes, position)
+        return Batch(changes[:whole], position)
 
 
 def _change(
-    decode: Callable[[Any], V], key: K, value: Any, deleted: bool, position: str
+    decode: Callable[[Any], V], key: K, value: Any, deleted: bool, previous: Any, position: str
 ) -> Change[K, V]:
-    return Change(key, None if deleted else decode(value), deleted, position)
+    earlier = None if previous is None else decode(previous)
+    return Change(key, None if deleted else decode(value), deleted, position, earlier)
 
 
 def countdown(timeout: Duration | None) -> Iterator[Duration | None]:

@@ -1,7 +1,8 @@
 """The parts of queues that both APIs share."""
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from traceback import format_exception_only
 from typing import Any, NamedTuple
 
 from aspen_db import _native
@@ -20,11 +21,12 @@ class QueueCounts(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class DeadLetter:
-    """A message that has used up its attempts."""
+    """A message that has used up its attempts. `reason` is None if the last one timed out."""
 
     id: int
     body: bytes
     attempts: int
+    reason: str | None = field(default=None, compare=False)
 
     def json(self) -> Any:
         """Decode the body as JSON."""
@@ -62,9 +64,19 @@ class TransactionQueue:
         self._handle = native
         self._tx = tx
 
-    def send(self, body: object, *, delay: Duration | None = None) -> None:
-        """Send a message if and when the transaction commits; see `Queue.send`."""
-        self._handle.send_in(self._tx, encode_body(body), delay)
+    def send(self, body: object, *, delay: Duration | None = None) -> str | None:
+        """Send a message if and when the transaction commits; see `Queue.send`.
+
+        Only a delayed message has a reference, which the same transaction can store.
+        """
+        return self._handle.send_in(self._tx, encode_body(body), delay)
+
+
+def reason_text(reason: object) -> str | None:
+    if reason is None:
+        return None
+    lines = format_exception_only(reason) if isinstance(reason, BaseException) else [str(reason)]
+    return "".join(lines).strip().encode(errors="replace").decode()
 
 
 def encode_body(body: object) -> Data:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from aspen_db._defaults import Defaults
@@ -32,6 +32,7 @@ class Translation:
         self._model_name = getattr(model, "__name__", model)
         self._id_field = id_field
         self.indexes: list[Index] = []
+        self.has_had_field: Callable[[str], bool] = lambda _: False
         self._has_model = model is not None
         self._declared: list[Index] = []
         self._outdated: set[str] = set()
@@ -101,7 +102,11 @@ class Translation:
 
     def _order(self, order: str) -> str:
         found = _ORDER.fullmatch(order) if isinstance(order, str) else None
-        return found[1] + self._resolve(found[2], "order_by")[0] + found[3] if found else order
+        if not found:
+            return order
+        stored = self._resolve(found[2], "order_by")[0]
+        self._is_stored_as_written(found[2], stored)
+        return found[1] + stored + found[3]
 
     def _index(self, index: Index) -> Index:
         def stored(path: str) -> str:
@@ -132,8 +137,27 @@ class Translation:
 
     def _test(self, operator: str, written: Any, *values: Any) -> Condition:
         path, shape = self._resolve(written, "filter")
+        test = Condition(operator, (path, *self._operands(operator, written, shape, values)))
+        if not self._is_stored_as_written(written, path):
+            return test
+        # A document has one of the two names, and so is null at the other.
+        junction = "and" if operator == "in" and None in values else "or"
+        return Condition(junction, (test, Condition(operator, (written, *test.operands[1:]))))
+
+    def _is_stored_as_written(self, written: Any, stored: Any) -> bool:
+        """Return whether documents have an attribute's name, under which 0.1.4 stored dicts."""
+        if written == stored:
+            return False
+        name, alias = ((split_path(path) or [None])[0] for path in (written, stored))
+        if not name or name == alias or not self.has_had_field(name):
+            return False
+        problem = f"some documents have `{name}`, which {self._model_name} stores under an alias"
+        warn(UserWarning(f"{problem}; rename it with `rewrite`, then call `rebuild_columns`"))
+        return True
+
+    def _operands(self, operator: str, written: Any, shape: Shape, values: Any) -> list[Any]:
         if operator == "starts with":
-            return Condition(operator, (path, *values))
+            return list(values)
         operands = []
         for value in values:
             stored = self._operand(written, shape, value, operator != "in")
@@ -141,7 +165,7 @@ class Translation:
             # 0.1.4 stored the values of a dict as given.
             if operator == "in" and type(value) in JSON_SCALARS and not same(value, stored):
                 operands.append(value)
-        return Condition(operator, (path, *operands))
+        return operands
 
     def _operand(self, path: str, shape: Shape, value: Any, is_bound: bool) -> Any:
         try:

@@ -34,13 +34,22 @@ class Change(Generic[K, V]):
     """A change of one key. If the key was deleted or has expired, `value` is None.
 
     A watch that resumes after `position` misses nothing. Unless this is the last change of its
-    transaction, that watch starts with the whole transaction again.
+    transaction, that watch starts with the whole transaction again. `previous` is the earlier
+    value, if the watch asked for it and the key existed.
     """
 
     key: K
     value: V | None
     deleted: bool
     position: str = field(default="", compare=False, repr=False)
+    previous: V | None = field(default=None, compare=False, repr=False)
+
+
+class Progress(NamedTuple):
+    """How many documents a bulk change has found, and how many of them it has changed."""
+
+    matched: int
+    changed: int
 
 
 class QueueStatus(NamedTuple):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from aspen_db import _native
 from aspen_db._base import GuardBase, cleanup_after, in_time
 from aspen_db._blocking.streams import Watch
-from aspen_db._messages import DeadLetter, MessageBase, QueueCounts, encode_body
+from aspen_db._messages import DeadLetter, MessageBase, QueueCounts, encode_body, reason_text
 from aspen_db._scope import OUTSIDE, RECEIVE_FIRST, warn_if_in_transaction
 from aspen_db._types import Data, Duration, QueueStatus
 
@@ -64,16 +64,18 @@ class Message(MessageBase):
         warn_if_in_transaction("tx.ack")
         self._handle.settle(ack=True, required=True).wait()
 
-    def nack(self, *, delay: Duration | None = None) -> None:
+    def nack(
+        self, *, delay: Duration | None = None, reason: str | BaseException | None = None
+    ) -> None:
         """Make the message available again after `delay`, or else after the queue's backoff.
 
-        This delivery counts as an attempt.
+        This delivery counts as an attempt. A dead letter keeps the `reason` of its last one.
         """
         warn_if_in_transaction(OUTSIDE)
         if delay is None:
-            self._handle.settle(ack=False, required=True).wait()
+            self._handle.settle(ack=False, required=True, reason=reason_text(reason)).wait()
         else:
-            self._handle.nack_after(delay).wait()
+            self._handle.nack_after(delay, reason_text(reason)).wait()
 
     def extend(self, visibility: Duration) -> None:
         """Keep the message hidden for `visibility` from now."""
@@ -83,9 +85,10 @@ class Message(MessageBase):
         warn_if_in_transaction(RECEIVE_FIRST)
         return self
 
-    def __exit__(self, error_type: object, *_: object) -> None:
+    def __exit__(self, error_type: object, error: object = None, *_: object) -> None:
         with cleanup_after(error_type):
-            self._handle.settle(ack=error_type is None, required=False).wait()
+            reason = reason_text(error)
+            self._handle.settle(ack=error_type is None, required=False, reason=reason).wait()
 
 
 class Queue:
@@ -94,13 +97,19 @@ class Queue:
     def __init__(self, native: _native.Queue) -> None:
         self._handle = native
 
-    def send(self, body: object, *, delay: Duration | None = None) -> None:
+    def send(self, body: object, *, delay: Duration | None = None) -> str:
         """Send a message, which is delivered no sooner than after `delay` by the wall clock.
 
-        Strings and bytes are sent as they are, and other values as JSON.
+        Strings and bytes are sent as they are, and other values as JSON. Returns a reference
+        for `cancel`.
         """
         warn_if_in_transaction("tx.queue(queue).send")
-        self._handle.send(encode_body(body), delay).wait()
+        return self._handle.send(encode_body(body), delay).wait()
+
+    def cancel(self, message: str | int) -> bool:
+        """Remove a waiting message, by its id or the result of `send`. Return whether it waited."""
+        warn_if_in_transaction("tx.cancel")
+        return self._handle.cancel(str(message)).wait()
 
     def receive(self, timeout: Duration | None = None) -> Message:
         """Wait for the oldest available message, or raise TimeoutError.
@@ -143,3 +152,18 @@ class Queue:
         """Delete a dead letter. Return False if none has this id."""
         warn_if_in_transaction(OUTSIDE)
         return self._handle.discard(id).wait()
+
+    def discard_all(self) -> int:
+        """Delete all dead letters, and return their number."""
+        warn_if_in_transaction(OUTSIDE)
+        return self._handle.discard_all().wait()
+
+    def purge(self) -> int:
+        """Delete the waiting and delayed messages, and return their number."""
+        warn_if_in_transaction(OUTSIDE)
+        return self._handle.purge().wait()
+
+    def destroy(self) -> int:
+        """Delete the queue with all its messages, and return their number."""
+        warn_if_in_transaction(OUTSIDE)
+        return self._handle.destroy().wait()

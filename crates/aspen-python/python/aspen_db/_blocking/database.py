@@ -228,9 +228,20 @@ class Database:
         """Return the names of the tables that have entries, in order. This is not a snapshot."""
         return self._handle.table_names().wait()
 
-    def watch(self, prefix: Data, *, after: str | None = None) -> Feed[bytes, bytes]:
-        """Watch the keys that start with a prefix, from now on or after a saved position."""
-        return Feed(self._handle.watch(prefix, after).wait())
+    def watch(
+        self,
+        prefix: Data,
+        *,
+        after: str | None = None,
+        initial: bool = False,
+        previous: bool = False,
+    ) -> Feed[bytes, bytes]:
+        """Watch the keys that start with a prefix, from now on or after a saved position.
+
+        Unless it resumes, `initial` first delivers all that exists, however long that takes.
+        With `previous`, each change has the earlier value.
+        """
+        return Feed(self._handle.watch(prefix, (after, initial, previous)).wait())
 
     def watch_key(self, key: Data, *, after: str | None = None) -> Feed[bytes, bytes]:
         """Watch exactly one key."""

@@ -7,11 +7,12 @@ from typing import Any, Generic
 
 from aspen_db import _native
 from aspen_db._blocking.attempts import transact
+from aspen_db._blocking.bulk import run_bulk
 from aspen_db._blocking.streams import Feed, scan
 from aspen_db._codec import DocumentCodec, decode_cursor, id_text
 from aspen_db._query import Index, Where
 from aspen_db._scope import warn_if_in_transaction
-from aspen_db._types import D, Document, Id, Page, several
+from aspen_db._types import D, Document, Id, Page, Progress, several
 from aspen_db.errors import InvalidError
 
 
@@ -142,9 +143,11 @@ class Collection(_Documents[D]):
         super().__init__(native.filling_id_field() if codec.fills_id else native, codec)
         self._db = db
 
-    def watch(self, *, after: str | None = None) -> Feed[str, D]:
-        """Watch the documents, from now on or after a saved position. A change's key is the id."""
-        return Feed(self._handle.watch(after).wait(), self._codec.decode)
+    def watch(
+        self, *, after: str | None = None, initial: bool = False, previous: bool = False
+    ) -> Feed[str, D]:
+        """Watch the documents; see `Database.watch`. A change's key is the id."""
+        return Feed(self._handle.watch((after, initial, previous)).wait(), self._codec.decode)
 
     def snapshot_and_watch(self) -> tuple[Iterator[D], Feed[str, D]]:
         """Return the current documents, and every later change, with no gap or overlap."""
@@ -187,6 +190,51 @@ class Collection(_Documents[D]):
         instead = "tx.collection(collection).patch"
         return transact(self._db, lambda tx: self._within(tx).patch(id, patch), instead)
 
+    def update_where(
+        self,
+        where: Where,
+        patch: Mapping[str, Any] | list[Any],
+        *,
+        name: str | None = None,
+        progress: Callable[[Progress], object] | None = None,
+    ) -> Progress:
+        """Patch all matching documents; see `patch` and `rewrite`."""
+        run = self._bulk(where, name)
+        return run_bulk(self._db, run, lambda old: self._codec.patched(old, patch), progress)
+
+    def delete_where(
+        self,
+        where: Where,
+        *,
+        name: str | None = None,
+        progress: Callable[[Progress], object] | None = None,
+    ) -> Progress:
+        """Delete all matching documents; see `rewrite`."""
+        return run_bulk(self._db, self._bulk(where, name), None, progress)
+
+    def rewrite(
+        self,
+        function: Callable[[Document], dict[str, Any] | None],
+        where: Where = None,
+        *,
+        name: str | None = None,
+        progress: Callable[[Progress], object] | None = None,
+    ) -> Progress:
+        """Let `function` modify the stored dict of each matching document, or return a new one.
+
+        The result must fit the model. It runs in short transactions, and calls `progress` after
+        each. A document that matches all along is changed exactly once, although `function` may
+        run again after a conflict. An error stops it, with a note that names the document.
+
+        With a `name`, any process continues where the last run of that name has stopped, and does
+        nothing once it is finished.
+        """
+        run = self._bulk(where, name)
+        return run_bulk(self._db, run, lambda old: self._codec.rewritten(old, function), progress)
+
+    def _bulk(self, where: Where, name: str | None) -> _native.BulkRun:
+        return self._handle.bulk(self._query(where, (), None, None), name)
+
     def set_schema(self, schema: dict[str, Any] | None) -> None:
         """Set or remove the JSON Schema. Existing documents are checked at their next write."""
         self._handle.set_schema(schema).wait()
@@ -220,4 +268,5 @@ def open_collection(
             codec.translation.keep_existing_index(error)
         else:
             codec.translation.warn_of_outdated_indexes()
+            codec.translation.has_had_field = native.has_had_field
             return Collection(db, native, codec)

@@ -68,8 +68,9 @@ class Feed(FeedBase[K, V], Watch[Change[K, V]]):
     """
 
     def next_batch(self, timeout: Duration | None = None) -> Batch[K, V]:
-        """Wait for the next whole transactions, or raise TimeoutError.
+        """Return the whole transactions that are waiting, or wait for one, or raise TimeoutError.
 
+        A batch has up to 256 changes or 512 KiB, or one larger transaction.
         A quiet feed returns a checkpoint without changes at most every ten seconds. Save its
         position too, or the saved one falls behind the history.
         """
@@ -81,6 +82,10 @@ class Feed(FeedBase[K, V], Watch[Change[K, V]]):
         """Iterate over the results of `next_batch`, until the watch is closed."""
         while batch := self._take_batch(None):
             yield batch
+
+    def lag(self) -> int:
+        """Count the changes after `position`, up to 100,000, without those of an initial copy."""
+        return self._source.lag(self._position).wait()
 
     def _take(self, timeout: Duration | None) -> list[Any] | None:
         left = countdown(timeout)

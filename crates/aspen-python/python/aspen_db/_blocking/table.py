@@ -255,9 +255,11 @@ class Table(_TableReads[K, V], MutableMapping[K, V]):
         """Delete and return the last entry, or raise KeyError."""
         return transact(self._db, lambda tx: self._within(tx).popitem(), "tx.table(table).popitem")
 
-    def watch(self, *, after: str | None = None) -> Feed[K, V]:
-        """Watch the table, from now on or after a saved position."""
-        return Feed(self._handle.watch(after).wait(), self._codec.decode)
+    def watch(
+        self, *, after: str | None = None, initial: bool = False, previous: bool = False
+    ) -> Feed[K, V]:
+        """Watch the table; see `Database.watch`."""
+        return Feed(self._handle.watch((after, initial, previous)).wait(), self._codec.decode)
 
     def snapshot_and_watch(self) -> tuple[Iterator[tuple[K, V]], Feed[K, V]]:
         """Return the current entries, and every change after that state."""

@@ -48,6 +48,10 @@ class Transaction(TransactionBase, KeyReads):
         """
         native_message(message).ack_in(self._handle).wait()
 
+    def cancel(self, queue: Queue, message: str | int) -> bool:
+        """Remove a waiting message when this transaction commits; see `Queue.cancel`."""
+        return expect(Queue, queue)._handle.cancel_in(self._handle, str(message)).wait()
+
     def time_series(self, collection: TimeSeries) -> TransactionTimeSeries:
         """Return a view of time series whose points are stored when this transaction commits."""
         return TransactionTimeSeries(expect(TimeSeries, collection)._handle, self._handle)

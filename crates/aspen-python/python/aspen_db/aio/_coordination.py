@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aspen_db import _native
 from aspen_db._base import GuardBase, cleanup_after, in_time
-from aspen_db._messages import DeadLetter, MessageBase, QueueCounts, encode_body
+from aspen_db._messages import DeadLetter, MessageBase, QueueCounts, encode_body, reason_text
 from aspen_db._scope import OUTSIDE, RECEIVE_FIRST, warn_if_in_transaction
 from aspen_db._types import Data, Duration, QueueStatus
 from aspen_db.aio._calls import acquiring, wait
@@ -47,12 +47,14 @@ class Message(MessageBase):
         warn_if_in_transaction("tx.ack")
         await wait(self._handle.settle(ack=True, required=True))
 
-    async def nack(self, *, delay: Duration | None = None) -> None:
+    async def nack(
+        self, *, delay: Duration | None = None, reason: str | BaseException | None = None
+    ) -> None:
         warn_if_in_transaction(OUTSIDE)
         if delay is None:
-            await wait(self._handle.settle(ack=False, required=True))
+            await wait(self._handle.settle(ack=False, required=True, reason=reason_text(reason)))
         else:
-            await wait(self._handle.nack_after(delay))
+            await wait(self._handle.nack_after(delay, reason_text(reason)))
 
     async def extend(self, visibility: Duration) -> None:
         await wait(self._handle.extend(visibility))
@@ -61,18 +63,23 @@ class Message(MessageBase):
         warn_if_in_transaction(RECEIVE_FIRST)
         return self
 
-    async def __aexit__(self, error_type: object, *_: object) -> None:
+    async def __aexit__(self, error_type: object, error: object = None, *_: object) -> None:
         with cleanup_after(error_type):
-            await wait(self._handle.settle(ack=error_type is None, required=False))
+            reason = reason_text(error)
+            await wait(self._handle.settle(ack=error_type is None, required=False, reason=reason))
 
 
 class Queue:
     def __init__(self, native: _native.Queue) -> None:
         self._handle = native
 
-    async def send(self, body: object, *, delay: Duration | None = None) -> None:
+    async def send(self, body: object, *, delay: Duration | None = None) -> str:
         warn_if_in_transaction("tx.queue(queue).send")
-        await wait(self._handle.send(encode_body(body), delay))
+        return await wait(self._handle.send(encode_body(body), delay))
+
+    async def cancel(self, message: str | int) -> bool:
+        warn_if_in_transaction("tx.cancel")
+        return await wait(self._handle.cancel(str(message)))
 
     @acquiring
     async def receive(self, timeout: Duration | None = None) -> Message:
@@ -105,3 +112,15 @@ class Queue:
     async def discard(self, id: int) -> bool:
         warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.discard(id))
+
+    async def discard_all(self) -> int:
+        warn_if_in_transaction(OUTSIDE)
+        return await wait(self._handle.discard_all())
+
+    async def purge(self) -> int:
+        warn_if_in_transaction(OUTSIDE)
+        return await wait(self._handle.purge())
+
+    async def destroy(self) -> int:
+        warn_if_in_transaction(OUTSIDE)
+        return await wait(self._handle.destroy())

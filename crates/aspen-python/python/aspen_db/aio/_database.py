@@ -175,8 +175,15 @@ class Database:
         return await wait(self._handle.table_names())
 
     @acquiring
-    async def watch(self, prefix: Data, *, after: str | None = None) -> Feed[bytes, bytes]:
-        return Feed(await wait(self._handle.watch(prefix, after)))
+    async def watch(
+        self,
+        prefix: Data,
+        *,
+        after: str | None = None,
+        initial: bool = False,
+        previous: bool = False,
+    ) -> Feed[bytes, bytes]:
+        return Feed(await wait(self._handle.watch(prefix, (after, initial, previous))))
 
     @acquiring
     async def watch_key(self, key: Data, *, after: str | None = None) -> Feed[bytes, bytes]:

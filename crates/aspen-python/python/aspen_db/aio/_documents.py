@@ -11,8 +11,9 @@ from aspen_db import _native
 from aspen_db._codec import DocumentCodec, decode_cursor, id_text
 from aspen_db._query import Index, Where
 from aspen_db._scope import must_await, warn_if_in_transaction
-from aspen_db._types import D, Document, Id, Page, several
+from aspen_db._types import D, Document, Id, Page, Progress, several
 from aspen_db.aio._attempts import transact
+from aspen_db.aio._bulk import run_bulk
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._streams import Feed, Mapped, Scan
 from aspen_db.errors import InvalidError
@@ -136,8 +137,10 @@ class Collection(_Documents[D]):
         self._db = db
 
     @acquiring
-    async def watch(self, *, after: str | None = None) -> Feed[str, D]:
-        return Feed(await wait(self._handle.watch(after)), self._codec.decode)
+    async def watch(
+        self, *, after: str | None = None, initial: bool = False, previous: bool = False
+    ) -> Feed[str, D]:
+        return Feed(await wait(self._handle.watch((after, initial, previous))), self._codec.decode)
 
     async def snapshot_and_watch(self) -> tuple[AsyncIterator[D], Feed[str, D]]:
         current, later = await wait(self._handle.snapshot_and_watch())
@@ -164,6 +167,42 @@ class Collection(_Documents[D]):
     async def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
         instead = "tx.collection(collection).patch"
         return await transact(self._db, lambda tx: self._within(tx).patch(id, patch), instead)
+
+    async def update_where(
+        self,
+        where: Where,
+        patch: Mapping[str, Any] | list[Any],
+        *,
+        name: str | None = None,
+        progress: Callable[[Progress], object] | None = None,
+    ) -> Progress:
+        run = self._bulk(where, name)
+        return await run_bulk(self._db, run, lambda old: self._codec.patched(old, patch), progress)
+
+    async def delete_where(
+        self,
+        where: Where,
+        *,
+        name: str | None = None,
+        progress: Callable[[Progress], object] | None = None,
+    ) -> Progress:
+        return await run_bulk(self._db, self._bulk(where, name), None, progress)
+
+    async def rewrite(
+        self,
+        function: Callable[[Document], dict[str, Any] | None],
+        where: Where = None,
+        *,
+        name: str | None = None,
+        progress: Callable[[Progress], object] | None = None,
+    ) -> Progress:
+        run = self._bulk(where, name)
+        return await run_bulk(
+            self._db, run, lambda old: self._codec.rewritten(old, function), progress
+        )
+
+    def _bulk(self, where: Where, name: str | None) -> _native.BulkRun:
+        return self._handle.bulk(self._query(where, (), None, None), name)
 
     async def set_schema(self, schema: dict[str, Any] | None) -> None:
         await wait(self._handle.set_schema(schema))
@@ -197,4 +236,5 @@ async def open_collection(
             codec.translation.keep_existing_index(error)
         else:
             codec.translation.warn_of_outdated_indexes()
+            codec.translation.has_had_field = native.has_had_field
             return Collection(db, native, codec)

@@ -77,6 +77,9 @@ class Feed(FeedBase[K, V], Watch[Change[K, V]]):
     def batches(self) -> AsyncIterator[Batch[K, V]]:
         return _Batches(self)
 
+    async def lag(self) -> int:
+        return await wait(self._source.lag(self._position))
+
     async def _take(self, timeout: Duration | None) -> list[Any] | None:
         left = countdown(timeout)
         while not (change := self._pop_change()) and (steps := await super()._take(next(left))):

@@ -212,8 +212,10 @@ class Table(_TableReads[K, V]):
         )
 
     @acquiring
-    async def watch(self, *, after: str | None = None) -> Feed[K, V]:
-        return Feed(await wait(self._handle.watch(after)), self._codec.decode)
+    async def watch(
+        self, *, after: str | None = None, initial: bool = False, previous: bool = False
+    ) -> Feed[K, V]:
+        return Feed(await wait(self._handle.watch((after, initial, previous))), self._codec.decode)
 
     async def snapshot_and_watch(self) -> tuple[AsyncIterator[tuple[K, V]], Feed[K, V]]:
         current, later = await wait(self._handle.snapshot_and_watch())

@@ -35,5 +35,9 @@ class Transaction(TransactionBase, KeyReads):
     async def ack(self, message: Message) -> None:
         await wait(native_message(message).ack_in(self._handle))
 
+    @must_await
+    async def cancel(self, queue: Queue, message: str | int) -> bool:
+        return await wait(expect(Queue, queue)._handle.cancel_in(self._handle, str(message)))
+
     def time_series(self, collection: TimeSeries) -> TransactionTimeSeries:
         return TransactionTimeSeries(expect(TimeSeries, collection)._handle, self._handle)

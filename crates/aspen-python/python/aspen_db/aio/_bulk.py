@@ -1,0 +1,40 @@
+"""Running the transactions of a change of many documents."""
+
+from collections.abc import Callable
+
+from aspen_db import _native
+from aspen_db._base import add_note
+from aspen_db._scope import OUTSIDE
+from aspen_db._types import Document, Progress
+from aspen_db.aio._attempts import transact
+from aspen_db.aio._calls import wait
+from aspen_db.errors import OutcomeUnknownError
+
+
+async def run_bulk(
+    db: _native.Database,
+    run: _native.BulkRun,
+    revise: Callable[[Document], Document | None] | None,
+    observe: Callable[[Progress], object] | None,
+) -> Progress:
+    """Revise the documents, or delete them if there is no function."""
+
+    async def step(tx: _native.Transaction) -> None:
+        if revise is None:
+            await wait(run.delete(tx))
+        else:
+            await wait(run.write(tx, [revise(stored) for stored in await wait(run.read(tx))]))
+
+    progress = Progress(0, 0)
+    while await wait(run.next_step()):
+        try:
+            await transact(db, step, OUTSIDE)
+        except Exception as error:
+            if place := await wait(run.failed(isinstance(error, OutcomeUnknownError))):
+                add_note(error, place)
+                raise
+        else:
+            progress = Progress(*await wait(run.committed()))
+            if observe:
+                observe(progress)
+    return progress
