@@ -260,11 +260,17 @@ paths:
       - {$ref: '#/components/parameters/namespace'}
       - {$ref: '#/components/parameters/after'}
       - {$ref: '#/components/parameters/snapshot'}
+      - {$ref: '#/components/parameters/initial'}
+      - {$ref: '#/components/parameters/previous'}
+      - {$ref: '#/components/parameters/batch'}
+      - {$ref: '#/components/parameters/lag'}
       - {$ref: '#/components/parameters/Last-Event-ID'}
       responses:
         '200':
           description: Success.
-          content: {text/event-stream: {schema: {type: string}}}
+          content:
+            text/event-stream: {schema: {type: string}}
+            application/json: {schema: {type: object, required: [lag], properties: {lag: {type: integer}}}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/watch/collections/{name}:
@@ -277,11 +283,17 @@ paths:
       - {$ref: '#/components/parameters/namespace'}
       - {$ref: '#/components/parameters/after'}
       - {$ref: '#/components/parameters/snapshot'}
+      - {$ref: '#/components/parameters/initial'}
+      - {$ref: '#/components/parameters/previous'}
+      - {$ref: '#/components/parameters/batch'}
+      - {$ref: '#/components/parameters/lag'}
       - {$ref: '#/components/parameters/Last-Event-ID'}
       responses:
         '200':
           description: Success.
-          content: {text/event-stream: {schema: {type: string}}}
+          content:
+            text/event-stream: {schema: {type: string}}
+            application/json: {schema: {type: object, required: [lag], properties: {lag: {type: integer}}}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/snapshot:
@@ -605,7 +617,15 @@ paths:
               schema:
                 type: object
                 required: [id]
-                properties: {id: {$ref: '#/components/schemas/MessageId'}}
+                properties:
+                  id: {$ref: '#/components/schemas/MessageId'}
+                  reference: {type: string, description: 'Identifies a delayed message, for /cancel.'}
+        default: {$ref: '#/components/responses/Problem'}
+    delete:
+      operationId: deleteQueue
+      summary: Delete a queue with all its messages
+      responses:
+        '200': {$ref: '#/components/responses/DeletedCount'}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/queues/{name}/receive:
@@ -694,6 +714,9 @@ paths:
                   minimum: 0
                   maximum: 315360000000
                   description: Replaces the backoff. Only if visibility_ms is 0.
+                reason:
+                  type: string
+                  description: Why it failed, which a dead letter keeps. Only if visibility_ms is 0.
               additionalProperties: false
       responses:
         '200':
@@ -743,6 +766,44 @@ paths:
         '200':
           description: Success.
           content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/queues/{name}/cancel:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: cancelMessage
+      summary: Delete a waiting message
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [reference]
+              properties: {reference: {type: string, description: Its id or reference.}}
+              additionalProperties: false
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/queues/{name}/purge:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: purgeQueue
+      summary: Delete the waiting and delayed messages
+      parameters:
+      - name: dead
+        in: query
+        description: Delete the dead letters instead.
+        schema: {type: boolean}
+      responses:
+        '200': {$ref: '#/components/responses/DeletedCount'}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/tables:
@@ -1025,6 +1086,63 @@ paths:
                   cost: {type: number}
                   alternatives: {type: array, items: {$ref: '#/components/schemas/JsonObject'}}
                   unused: {type: array, items: {$ref: '#/components/schemas/JsonObject'}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/collections/{name}/update:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: updateDocuments
+      summary: Patch all documents that match
+      description: It runs in short transactions. After an error, `changed` and `stopped_at` tell how far it came.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [patch]
+              properties:
+                filter: {type: string}
+                params: {$ref: '#/components/schemas/FilterParams'}
+                all: {type: boolean, description: Must be true if there is no filter.}
+                name: {type: string, description: A request with the same name continues where this one stops.}
+                patch: {$ref: '#/components/schemas/Patch'}
+              additionalProperties: false
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [matched, changed]
+                properties: {matched: {type: integer}, changed: {type: integer}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/collections/{name}/delete:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: deleteDocuments
+      summary: Delete all documents that match
+      description: It runs in short transactions. After an error, `changed` and `stopped_at` tell how far it came.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                filter: {type: string}
+                params: {$ref: '#/components/schemas/FilterParams'}
+                all: {type: boolean, description: Must be true if there is no filter.}
+                name: {type: string, description: A request with the same name continues where this one stops.}
+              additionalProperties: false
+      responses:
+        '200': {$ref: '#/components/responses/DeletedCount'}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/collections/{name}/documents:
@@ -1436,6 +1554,9 @@ paths:
 components:
   securitySchemes: {ticket: {type: http, scheme: bearer, bearerFormat: Aspen ticket}}
   responses:
+    DeletedCount:
+      description: Success.
+      content: {application/json: {schema: {type: object, required: [deleted], properties: {deleted: {type: integer}}}}}
     Problem:
       description: The request failed.
       content:
@@ -1516,6 +1637,26 @@ components:
       in: query
       description: Resume after the event with this id.
       schema: {type: string}
+    initial:
+      name: initial
+      in: query
+      description: Unless the stream resumes, first deliver all that exists, however long that takes.
+      schema: {type: boolean}
+    previous:
+      name: previous
+      in: query
+      description: Include the previous value or document in each change.
+      schema: {type: boolean}
+    batch:
+      name: batch
+      in: query
+      description: Put the transactions that are waiting into one event, up to 256 changes or 512 KiB.
+      schema: {type: boolean}
+    lag:
+      name: lag
+      in: query
+      description: Instead of streaming, count the changes that follow `after`, up to 100,000.
+      schema: {type: boolean}
     Last-Event-ID:
       name: Last-Event-ID
       in: header
@@ -1631,6 +1772,8 @@ components:
             outcome_unknown]
         detail: {type: string}
         may_have_applied: {type: boolean, description: True exactly if the status is 504.}
+        changed: {type: integer, description: The documents that a bulk change has changed before it stopped.}
+        stopped_at: {type: [string, 'null'], description: The document at which a bulk change has stopped.}
         write: {type: integer, description: The index of the commit's write that failed.}
         token: {$ref: '#/components/schemas/Token'}
         key: {type: string}
@@ -1862,6 +2005,7 @@ components:
       type: object
       required: [changes]
       properties:
+        copying: {type: boolean, description: Only in the events of an initial copy; false in its last one.}
         changes:
           type: array
           items:
@@ -1876,6 +2020,8 @@ components:
               value_base64: {$ref: '#/components/schemas/Base64'}
               id: {type: string}
               document: {$ref: '#/components/schemas/JsonObject'}
+              previous: {description: 'The previous value or document, if it was asked for and existed.'}
+              previous_base64: {$ref: '#/components/schemas/Base64'}
     WatchMessage:
       description: A server-sent event of /v1/watch, with its `data` parsed as JSON.
       oneOf:
@@ -1981,6 +2127,8 @@ components:
         attempts: {type: integer}
         age_s: {type: [integer, 'null']}
         due_in_s: {type: integer}
+        reference: {type: string, description: 'Identifies a waiting message, for /cancel.'}
+        reason: {type: string, description: Why the last attempt of a dead letter failed.}
         receipt: {type: string}
     Row:
       type: object

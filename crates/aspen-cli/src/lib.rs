@@ -22,6 +22,7 @@ mod exit;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
+mod key_names;
 mod outage;
 mod output;
 mod progress_bar;

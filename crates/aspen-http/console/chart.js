@@ -15,6 +15,9 @@ const DAY_MS = 86_400_000;
 /** The axis leaves out zero if the values differ by less than this share. */
 const NARROW = 0.25;
 
+/** Points that are this many times further apart than usual have a gap between them. */
+const GAP_DISTANCES = 3;
+
 /** Returns round values, from the top, that enclose all points. @param {Line[]} lines */
 function ticks(lines) {
   const values = lines.flatMap(({ points }) => points.flatMap(([, value]) => value ?? []));
@@ -30,6 +33,16 @@ function ticks(lines) {
   const step = magnitude * ([1, 2, 5].find((factor) => factor * magnitude >= rough) ?? 10);
   const [bottom, top] = [Math.floor(low / step), Math.ceil(high / step)];
   return Array.from({ length: top - bottom + 1 }, (_, index) => (top - index) * step);
+}
+
+/** Breaks a line where points are missing, judged by their usual distance. @param {Point[]} points */
+export function withGaps(points) {
+  const distances = points.slice(1).map(([time], index) => time - points[index][0]);
+  const usual = distances.toSorted((a, b) => a - b)[(distances.length - 1) >> 1];
+  /** @type {(point: Point, index: number) => Point[]} */
+  const beforeGap = (point, index) =>
+    distances[index] > GAP_DISTANCES * usual ? [point, [point[0] + usual, null]] : [point];
+  return points.flatMap(beforeGap);
 }
 
 /** @param {Point[]} points @param {(time: number, value: number) => string} place */

@@ -122,8 +122,10 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/tree" "prefix from etcd" => Query browse::tree;
     GET "/history" "key limit etcd" => Query browse::history;
     GET "/watch" "key prefix from to after previous etcd" => Wait watch::open;
-    GET "/watch/tables/{name}" "namespace after snapshot" => Wait feeds::table;
-    GET "/watch/collections/{name}" "namespace after snapshot" => Wait feeds::collection;
+    GET "/watch/tables/{name}" "namespace after snapshot initial previous batch lag"
+        => Wait feeds::table;
+    GET "/watch/collections/{name}" "namespace after snapshot initial previous batch lag"
+        => Wait feeds::collection;
 
     POST "/snapshot" "" => Query transactions::snapshot;
     POST "/read" "snapshot" => Query transactions::read;
@@ -147,6 +149,9 @@ pub(crate) static ROUTES: &[Route] = routes! {
     POST "/queues/{name}/extend" "namespace" => Write queues::extend;
     POST "/queues/{name}/retry" "namespace" => Write queues::retry;
     POST "/queues/{name}/discard" "namespace" => Write queues::discard;
+    POST "/queues/{name}/cancel" "namespace" => Write queues::cancel;
+    POST "/queues/{name}/purge" "namespace dead" => Write queues::purge;
+    DELETE "/queues/{name}" "namespace" => Write queues::remove;
 
     GET "/tables" "namespace snapshot" => Query tables::list;
     GET "/tables/{name}" "namespace key_type from to limit reverse cursor paged snapshot"
@@ -165,6 +170,8 @@ pub(crate) static ROUTES: &[Route] = routes! {
     DELETE "/collections/{name}" "namespace" => Write collections::remove;
     POST "/collections/{name}/find" "namespace snapshot" => Query documents::find;
     POST "/collections/{name}/explain" "namespace" => Query documents::explain;
+    POST "/collections/{name}/update" "namespace" => Write documents::update_matching;
+    POST "/collections/{name}/delete" "namespace" => Write documents::delete_matching;
     POST "/collections/{name}/documents" "namespace id" => Commit documents::insert;
     GET "/collections/{name}/documents/{id}" "namespace snapshot" => Query documents::get;
     PUT "/collections/{name}/documents/{id}" "namespace" => Commit documents::put;

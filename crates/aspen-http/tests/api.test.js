@@ -343,7 +343,7 @@ test("the status and findings are those of the command line", async () => {
 test("jobs wait for delays and backoffs, and dead letters can be discarded", async () => {
   const receive = async (options = {}) =>
     (await api.ok("POST queues/later/receive", options)).message;
-  assert.deepEqual(await api.ok("POST queues/later?delay_ms=1", "first"), { id: null });
+  assert.equal((await api.ok("POST queues/later?delay_ms=1", "first")).id, null);
   const first = await receive({ wait_ms: 30_000, backoff_ms: 600_000 });
   await other.ok("POST queues/later/extend", { receipt: first.receipt, visibility_ms: 0 });
   assert.equal((await api.ok("GET queues/later?delayed=true")).messages[0].id, first.id);
@@ -354,6 +354,41 @@ test("jobs wait for delays and backoffs, and dead letters can be discarded", asy
   assert.equal(await receive({ attempts_max: 1 }), null);
   await api.ok("POST queues/later/discard", { id });
   await api.fails("404 not_found", "POST queues/later/discard", { id });
+});
+
+test("messages are cancelled and deleted, and a dead letter keeps its reason", async () => {
+  const { reference } = await api.ok("POST queues/old?delay_ms=600000", "reminder");
+  await other.ok("POST queues/old/cancel", { reference });
+  await api.fails("404 not_found", "POST queues/old/cancel", { reference });
+  await api.ok("POST queues/old", "failing");
+  const { receipt } = (await api.ok("POST queues/old/receive", {})).message;
+  await other.ok("POST queues/old/extend", { receipt, visibility_ms: 0, reason: "no such user" });
+  await api.ok("POST queues/old/receive", { attempts_max: 1 });
+  assert.equal((await api.ok("GET queues/old?dead=true")).messages[0].reason, "no such user");
+  for (const request of ["POST queues/old/purge", "POST queues/old/purge?dead=true"]) {
+    await api.ok("POST queues/old", "waiting");
+    assert.deepEqual(await api.ok(request), { deleted: 1 });
+  }
+  assert.deepEqual(await api.ok("DELETE queues/old"), { deleted: 1 });
+});
+
+test("a feed copies a collection, and follows its bulk changes", async () => {
+  await api.ok("PUT collections/bulk", {});
+  for (const n of [1, 2, 3]) await api.ok(`PUT collections/bulk/documents/${n}`, { n });
+  const next = await api.watch("initial=true&previous=true&batch=true", {}, "/collections/bulk");
+  const copy = await next("change");
+  assert.deepEqual([copy.changes.length, copy.copying], [3, false]);
+  const update = { filter: "n > ?", params: [2], patch: { n: 0 } };
+  assert.deepEqual(await api.ok("POST collections/bulk/update", update), {
+    matched: 1,
+    changed: 1,
+  });
+  assert.deepEqual((await next("change")).changes[0].previous, { n: 3 });
+  await api.fails("400 invalid", "POST collections/bulk/delete", {});
+  assert.deepEqual(await api.ok("POST collections/bulk/delete", { all: true }), { deleted: 3 });
+  assert.deepEqual(await api.ok(`GET watch/collections/bulk?lag=true&after=${copy.id}`), {
+    lag: 4,
+  });
 });
 
 test("points without a time all count, and old points expire", async () => {

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use aspen_layers::index::Placement;
 use aspen_text::documents::parse_placement;
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
 pub(crate) const TEXTS: &str = "\
 A collection is named by a slash-separated path.
@@ -65,13 +65,25 @@ pub(crate) enum DocCommand {
         /// The patch.
         patch: OsString,
     },
-    /// Delete documents and print the number deleted.
+    /// Patch all documents that match a filter, in short transactions.
+    Update {
+        /// The collection.
+        collection: String,
+        /// The patch, as for `aspen doc patch`.
+        patch: OsString,
+        #[command(flatten)]
+        bulk: BulkArgs,
+    },
+    /// Delete documents and print the number deleted. A filter deletes in short transactions.
+    #[command(mut_group("matching", |group| group.arg("ids")))]
     Delete {
         /// The collection.
         collection: String,
         /// The document ids.
-        #[arg(required = true, allow_negative_numbers = true)]
+        #[arg(allow_negative_numbers = true, conflicts_with = "name")]
         ids: Vec<String>,
+        #[command(flatten)]
+        bulk: BulkArgs,
     },
     /// Print the documents that match a filter, one per line.
     Find(FindArgs),
@@ -108,6 +120,22 @@ pub(crate) enum DocCommand {
         #[arg(long)]
         recursive: bool,
     },
+}
+
+/// The documents of a bulk change.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("matching").required(true).args(["filter", "all"])))]
+pub(crate) struct BulkArgs {
+    /// Change the documents that match this filter.
+    #[arg(long = "where", value_name = "FILTER")]
+    pub(crate) filter: Option<String>,
+    /// Change all documents.
+    #[arg(long)]
+    pub(crate) all: bool,
+    /// Store the progress under this name. A command with the same name continues there, and does
+    /// nothing once the change is finished.
+    #[arg(long)]
+    pub(crate) name: Option<String>,
 }
 
 /// `doc create`

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
+use aspen_layers::coordination::MessageRef;
 use clap::Subcommand;
 
 use super::parse_duration;
@@ -53,7 +54,28 @@ pub(crate) enum QueueCommand {
         /// The queue name.
         name: OsString,
         /// The message ids, as printed by `peek --dead`.
-        #[arg(required = true)]
+        #[arg(required_unless_present = "all")]
         ids: Vec<u64>,
+        /// Delete all dead letters.
+        #[arg(long, conflicts_with = "ids")]
+        all: bool,
+    },
+    /// Delete waiting messages. Exits with 3 if one is not waiting.
+    Cancel {
+        /// The queue name.
+        name: OsString,
+        /// The ids or references, as printed by `send` and `peek`.
+        #[arg(required = true)]
+        messages: Vec<MessageRef>,
+    },
+    /// Delete all waiting and delayed messages. Dead letters and messages in flight stay.
+    Purge {
+        /// The queue name.
+        name: OsString,
+    },
+    /// Delete a queue with all its messages.
+    Drop {
+        /// The queue name.
+        name: OsString,
     },
 }

@@ -13,7 +13,7 @@ use super::parse_duration;
 /// The keys to watch (default: all keys).
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("feed").args(["table", "collection"]).conflicts_with_all([
-    "key", "prefix", "from", "to", "hex_keys", "rev", "previous", "puts", "deletes", "hex",
+    "key", "prefix", "from", "to", "hex_keys", "rev", "puts", "deletes", "hex",
 ])))]
 pub(crate) struct WatchArgs {
     /// Watch a single key.
@@ -32,6 +32,13 @@ pub(crate) struct WatchArgs {
     /// Print the current entries or documents first.
     #[arg(long, requires = "feed", conflicts_with_all = ["after", "key", "prefix", "from", "to"])]
     pub(crate) initial: bool,
+    /// Put the transactions that are waiting into one line, up to 256 changes or 512 KiB.
+    #[arg(long, requires = "feed")]
+    pub(crate) batch: bool,
+    /// Only print how many changes of a table or collection follow `--after`, up to 100,000.
+    #[arg(long, requires_all = ["feed", "after"])]
+    #[arg(conflicts_with_all = ["events", "previous", "batch"])]
+    pub(crate) lag: bool,
     /// Start at this revision, inclusive (default: only new changes).
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rev: Option<u64>,

@@ -1,5 +1,6 @@
 //! The command `aspen doc`.
 
+mod bulk;
 pub(crate) mod find;
 
 use std::ffi::OsStr;
@@ -52,7 +53,15 @@ pub(super) async fn run(
             let patch = patch.map_err(DocumentError::from)?;
             change(&open(&database, namespace, &collection).await?, &id, &patch, output).await
         }
-        DocCommand::Delete { collection, ids } => {
+        DocCommand::Update { collection, patch, bulk } => {
+            let patch = Patch::of(json_from(&patch)?).map_err(DocumentError::from)?;
+            bulk::run(&open(&database, namespace, &collection).await?, bulk, Some(&patch), output)
+                .await
+        }
+        DocCommand::Delete { collection, ids, bulk } if ids.is_empty() => {
+            bulk::run(&open(&database, namespace, &collection).await?, bulk, None, output).await
+        }
+        DocCommand::Delete { collection, ids, .. } => {
             delete(&open(&database, namespace, &collection).await?, ids, output).await
         }
         DocCommand::Find(args) => find::find(&database, namespace, args, output).await,
@@ -67,21 +76,31 @@ pub(super) async fn run(
             rebuild_columns(&database, namespace, &collection, output).await
         }
         DocCommand::Drop { collection, recursive } => {
-            with_progress(async |progress| {
-                let collections = Collections::in_namespace(namespace).with_progress(progress);
-                let path = collections.resolve(&database, path_segments(&collection)).await?;
-                if recursive {
-                    collections.drop_recursive(&database, path).await
-                } else {
-                    collections.drop(&database, path).await
-                }
-            })
-            .await?;
-            match output.is_json() {
-                true => output.json(&json!({"dropped": collection})),
-                false => output.line(format!("dropped {collection}")),
-            }
+            remove(&database, namespace, &collection, recursive, output).await
         }
+    }
+}
+
+async fn remove(
+    database: &Database,
+    namespace: &Namespace,
+    name: &str,
+    recursive: bool,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    with_progress(async |progress| {
+        let collections = Collections::in_namespace(namespace).with_progress(progress);
+        let path = collections.resolve(database, path_segments(name)).await?;
+        if recursive {
+            collections.drop_recursive(database, path).await
+        } else {
+            collections.drop(database, path).await
+        }
+    })
+    .await?;
+    match output.is_json() {
+        true => output.json(&json!({"dropped": name})),
+        false => output.line(format!("dropped {name}")),
     }
 }
 

@@ -9,6 +9,7 @@ mod finding;
 mod growth;
 mod network;
 mod partitions;
+mod queues;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ use crate::args::GlobalArgs;
 use crate::args::operator::DoctorArgs;
 use crate::cluster_sample::{ClusterSample, REPORTS_TIMEOUT};
 use crate::exit::CliError;
+use crate::key_names::name_contended;
 use crate::outage::{self, OutageProbe};
 use crate::output::Output;
 
@@ -64,6 +66,7 @@ async fn examine_cluster(
     match observe(client, probe).await {
         Ok((mut findings, sample)) => {
             findings.extend(partitions::examine_keys(client, &sample).await);
+            findings.extend(queues::examine(client).await);
             report_with_routes(findings, &network::routes(probe, &sample.status).await?, output)
         }
         Err(error @ ControlError::Unavailable(_)) => {
@@ -99,7 +102,10 @@ async fn observe(
     findings.extend(backup::job(&earlier));
     findings.extend(cookies::examine(&cookies?));
     findings.extend(alarms?.into_iter().map(cluster::etcd_alarm));
-    findings.extend(contention::examine(&contended.unwrap_or_default()));
+    let mut contended = contended.unwrap_or_default();
+    contended.retain(contention::is_hot);
+    name_contended(client, &mut contended).await;
+    findings.extend(contention::examine(&contended));
     Ok((findings, later))
 }
 

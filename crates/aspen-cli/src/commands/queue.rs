@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use aspen_core::{KeyValueStore, Leases, Revision, Value, Watch};
 use aspen_layers::Namespace;
-use aspen_layers::coordination::{Coordinator, MessageId, Queue, QueueOptions, WaitingMessage};
+use aspen_layers::coordination::{
+    Coordinator, MessageId, MessageRef, Queue, QueueOptions, WaitingMessage,
+};
 use futures_util::future::try_join_all;
 use serde_json::json;
 
@@ -43,7 +45,13 @@ pub(super) async fn run<S: KeyValueStore + Watch + Leases + 'static>(
             report("retried", open(name)?.revive_all().await?, output)
         }
         QueueCommand::Retry { name, ids, .. } => settle(&open(name)?, &ids, true, output).await,
-        QueueCommand::Discard { name, ids } => settle(&open(name)?, &ids, false, output).await,
+        QueueCommand::Discard { name, all: true, .. } => {
+            report("discarded", open(name)?.discard_all().await?, output)
+        }
+        QueueCommand::Discard { name, ids, .. } => settle(&open(name)?, &ids, false, output).await,
+        QueueCommand::Cancel { name, messages } => cancel(&open(name)?, &messages, output).await,
+        QueueCommand::Purge { name } => report("deleted", open(name)?.purge().await?, output),
+        QueueCommand::Drop { name } => report("deleted", open(name)?.destroy().await?, output),
     }
 }
 
@@ -57,8 +65,29 @@ async fn send(
         let id = queue.enqueue(body).await?.revision().get();
         return if output.is_json() { output.json(&json!({"id": id})) } else { output.line(id) };
     }
-    queue.enqueue_after(body, delay).await?;
-    if output.is_json() { output.json(&json!({"id": null})) } else { output.line("scheduled") }
+    let reference = queue.submit(body, delay).await?.to_string();
+    if output.is_json() {
+        return output.json(&json!({"id": null, "reference": reference}));
+    }
+    output.remark(format!("its reference is {reference}"));
+    output.line("scheduled")
+}
+
+async fn cancel(
+    queue: &Queue,
+    messages: &[MessageRef],
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let mut cancelled = 0;
+    for message in messages {
+        if queue.cancel(*message).await? {
+            cancelled += 1;
+        } else {
+            output.remark(format!("no waiting message {message}"));
+        }
+    }
+    report("cancelled", cancelled, output)?;
+    if cancelled < messages.len() as u64 { Err(CliError::Negative) } else { Ok(()) }
 }
 
 async fn list(coordinator: &Coordinator, output: &mut Output) -> Result<(), CliError> {
@@ -94,33 +123,31 @@ async fn peek(
     limit: u32,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let row = |id: Option<MessageId>, detail: Cell, body: &Value| {
-        vec![
-            Cell::json(id.map(|id| id.revision().get())),
-            detail,
-            Cell::Bytes(body.as_bytes().into()),
-        ]
+    let row = |id: Option<MessageId>, detail: Cell, body: &Value, last: Option<String>| {
+        let id = Cell::json(id.map(|id| id.revision().get()));
+        let last = last.map_or(Cell::json(()), |text| Cell::Name(text.into_bytes()));
+        vec![id, detail, Cell::Bytes(body.as_bytes().into()), last]
     };
-    let (detail, rows): (_, Vec<_>) = if dead {
-        let letters = queue.dead_letters(limit + 1).await?.into_iter();
-        (
-            "attempts",
-            letters.map(|dead| row(Some(dead.id), Cell::json(dead.attempts), &dead.body)).collect(),
-        )
-    } else if delayed {
-        let messages = queue.peek_delayed(limit + 1).await?.into_iter();
+    let waiting = |message: &WaitingMessage, detail| {
+        row(message.id, detail, &message.body, Some(message.reference.to_string()))
+    };
+    let ([detail, last], rows): (_, Vec<_>) = if dead {
+        let letters = queue.dead_letters(limit + 1).await?;
+        let rows = letters.iter().zip(queue.failure_reasons(&letters).await?);
         let rows =
-            messages.map(|later| row(later.id, Cell::json(later.due_in.as_secs()), &later.body));
-        ("due_in_s", rows.collect())
+            rows.map(|(it, reason)| row(Some(it.id), Cell::json(it.attempts), &it.body, reason));
+        (["attempts", "reason"], rows.collect())
+    } else if delayed {
+        let messages = queue.peek_delayed(limit + 1).await?;
+        let rows = messages.iter().map(|later| waiting(later, Cell::json(later.due_in.as_secs())));
+        (["due_in_s", "reference"], rows.collect())
     } else {
-        let messages = queue.peek_ready(limit + 1).await?.into_iter();
-        (
-            "age_s",
-            messages.map(|ready| row(ready.id, Cell::json(age_s(&ready)), &ready.body)).collect(),
-        )
+        let messages = queue.peek_ready(limit + 1).await?;
+        let rows = messages.iter().map(|ready| waiting(ready, Cell::json(age_s(ready))));
+        (["age_s", "reference"], rows.collect())
     };
     let has_more = rows.len() > limit as usize;
-    output.rows(&["id", detail, "body"], rows.into_iter().take(limit as usize))?;
+    output.rows(&["id", detail, "body", last], rows.into_iter().take(limit as usize))?;
     if has_more {
         output.remark("there are more messages; use a larger --limit");
     }

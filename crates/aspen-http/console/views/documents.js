@@ -74,10 +74,10 @@ export async function documentsView({ namespace, params, signal }) {
 function results({ documents, cursor }, params) {
   if (!documents.length)
     return empty("No matching documents", "Strings in a filter need double quotes.");
-  const names = [...new Set(documents.flatMap(({ document }) => Object.keys(document)))].slice(
-    0,
-    COLUMNS_MAX,
-  );
+  const repeatsId = documents.every(({ id, document }) => `${document.id ?? id}` === id);
+  const names = [...new Set(documents.flatMap(({ document }) => Object.keys(document)))]
+    .filter((name) => name !== "id" || !repeatsId)
+    .slice(0, COLUMNS_MAX);
   const rows = documents.map(({ id, document }) => [
     button(
       id,

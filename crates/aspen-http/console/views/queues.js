@@ -2,13 +2,13 @@
 
 import { request } from "../api.js";
 import { bytesOf, escaped, percentEncoded } from "../bytes.js";
-import { badge, button, card, el, empty, failure, fill, table } from "../dom.js";
+import { badge, button, card, el, empty, failure, fill, table, viewer } from "../dom.js";
 import { duration, plural, shortened } from "../format.js";
 import { live } from "../live.js";
 import { link } from "../route.js";
 
 /** @typedef {{ready: number, delayed: number, in_flight: number, dead: number}} Queue */
-/** @typedef {{id: string | null, attempts: number, age_s?: number | null}} Message */
+/** @typedef {{id: string | null, attempts: number, age_s?: number | null, reason?: string}} Message */
 
 /** @param {import("../main.js").Context} context */
 export function queuesView({ ticket, namespace, params, signal }) {
@@ -59,7 +59,7 @@ export function queuesView({ ticket, namespace, params, signal }) {
         plural(queues.length, "queue"),
         table(["Queue", "Ready", "Delayed", "In flight", "Dead letters"], rows),
       ),
-      el("div", { class: "columns" }, lists),
+      ...lists,
     ];
   };
   return [live({ signal, everyMs: 2000 }, load), status];
@@ -87,13 +87,20 @@ function queueRow(queue, isChosen) {
  * @param {(message: Message) => Node} [action]
  */
 function messageCard(title, detail, messages, action) {
+  const hasReasons = messages.some((message) => message.reason);
   const rows = messages.map((message) => [
     el("span", { class: "inline" }, message.id ?? "–", action?.(message)),
     typeof message.age_s === "number" ? duration(message.age_s * 1000) : message.attempts || "–",
-    el("code", {}, shortened(escaped(bytesOf(message, "body")))),
+    readable(`Message ${message.id ?? ""}`, escaped(bytesOf(message, "body"))),
+    ...(hasReasons ? [readable("Last failure", message.reason ?? "–")] : []),
   ]);
-  return card(
-    title,
-    rows.length ? table(["Id", detail, "Body"], rows) : el("p", { class: "muted" }, "None"),
-  );
+  const header = ["Id", detail, "Body", ...(hasReasons ? ["Last failure"] : [])];
+  return card(title, rows.length ? table(header, rows) : el("p", { class: "muted" }, "None"));
+}
+
+/** Shows the start of a text, which opens all of it. @param {string} title @param {string} text */
+function readable(title, text) {
+  const start = shortened(text);
+  const open = () => viewer(title, el("pre", { class: "scroll" }, text));
+  return el("code", {}, start, start !== text && button("Show all", open, "link"));
 }

@@ -1,7 +1,7 @@
 // Plots of time series.
 
 import { request } from "../api.js";
-import { chart, LINES_MAX } from "../chart.js";
+import { chart, LINES_MAX, withGaps } from "../chart.js";
 import { card, el, empty, field, form, input, select } from "../dom.js";
 import { duration } from "../format.js";
 import { live } from "../live.js";
@@ -112,10 +112,12 @@ async function plot(ask, metric, aggregate, span) {
       Object.entries(tags)
         .map((pair) => pair.join("="))
         .join(" ") || metric,
-    points: windows.map((window) => [
-      startOf(window),
-      typeof window[aggregate] === "number" ? window[aggregate] : null,
-    ]),
+    points: withGaps(
+      windows.map((window) => [
+        startOf(window),
+        typeof window[aggregate] === "number" ? window[aggregate] : null,
+      ]),
+    ),
   }));
   const title = `${metric}: ${aggregate} per ${duration(width)}`;
   const more =

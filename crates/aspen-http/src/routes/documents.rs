@@ -1,7 +1,9 @@
-//! Documents and their queries. Each request is one transaction.
+//! Documents and their queries. Each request is one transaction, except for bulk changes.
 
 use aspen_client::txn::Transaction;
-use aspen_layers::document::{Collection, Document, DocumentError, DocumentId, Patch, filter_with};
+use aspen_layers::document::{
+    BulkChange, BulkError, Collection, Document, DocumentError, DocumentId, Patch, filter_with,
+};
 use aspen_layers::query::{Cursor, Query};
 use aspen_text::documents::{explanation_json, parse_query};
 use aspen_text::fields::Object;
@@ -105,6 +107,36 @@ pub(super) async fn patch(call: &mut Call) -> Result<Reply> {
 
 pub(super) async fn delete(call: &Call) -> Result<Reply> {
     DocumentWrite::Delete.run(call).await
+}
+
+pub(super) async fn update_matching(call: &mut Call) -> Result<Reply> {
+    let body = call.arguments().await?;
+    let body = Object::new("", &body, &["filter", "params", "all", "name", "patch"])?;
+    let patch = body.get("patch").ok_or_else(|| invalid("patch", "missing"))?;
+    let patch = Patch::of(patch.clone()).map_err(DocumentError::from)?;
+    let done = bulk(call, &body).await?.patch(&patch, |_| {}).await.map_err(stopped)?;
+    Ok(json!({"matched": done.matched, "changed": done.changed}).into())
+}
+
+pub(super) async fn delete_matching(call: &mut Call) -> Result<Reply> {
+    let body = call.arguments().await?;
+    let body = Object::new("", &body, &["filter", "params", "all", "name"])?;
+    let done = bulk(call, &body).await?.delete(|_| {}).await.map_err(stopped)?;
+    Ok(json!({"deleted": done.changed}).into())
+}
+
+async fn bulk(call: &Call, body: &Object<'_>) -> Result<BulkChange> {
+    if body.flag("all")? == body.text("filter")?.is_some() {
+        return Err(invalid("filter", "give either a filter or \"all\": true"));
+    }
+    let (filter, name) = (query(body)?.0.filter, body.text("name")?);
+    Ok(name.into_iter().fold(open(call).await?.bulk(filter), BulkChange::named))
+}
+
+fn stopped(error: BulkError<DocumentError>) -> Problem {
+    let id = error.document.as_ref().map(DocumentId::as_str);
+    let place = json!({"stopped_at": id, "changed": error.progress.changed});
+    Problem::from(error.cause).with(place)
 }
 
 pub(super) async fn find(call: &mut Call) -> Result<Reply> {

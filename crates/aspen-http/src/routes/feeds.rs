@@ -1,10 +1,11 @@
 //! The change feeds of tables and collections, as server-sent events.
 
 use aspen_core::{KeyRange, WatchEvent};
-use aspen_layers::feed::{Feed, FeedError, FeedPosition};
+use aspen_layers::feed::{Feed, FeedError, FeedOptions, FeedPosition};
 use aspen_text::Dialect::Http;
-use aspen_text::feed::{document_change, table_event};
+use aspen_text::feed::{document_event, table_event};
 use futures_util::future::BoxFuture;
+use serde_json::json;
 
 use super::watch::{EventSource, respond};
 use super::{collections, tables};
@@ -17,18 +18,47 @@ pub(super) async fn table(call: &Call) -> Result<Reply> {
     let permit = call.caller.limits.watches.take(1)?;
     let table = tables::open(call)?;
     let after = start(call, &table.all())?;
-    let feed = Feed::open(call.client(), table.all(), after.as_ref()).await?;
+    let options = options(call, after.as_ref())?;
+    let feed = Feed::open_with(call.database(), call.client(), table.all(), &options).await?;
+    if call.params.flag("lag")? {
+        return Ok(json!({"lag": feed.lag(call.client()).await?}).into());
+    }
     let format = move |event: &WatchEvent| table_event(&table, event, Http);
-    respond(call, Box::new(JsonFeed { feed, format }), after.is_some(), permit).await
+    respond(
+        call,
+        Box::new(JsonFeed { feed, format, changes_max: changes_max(call)? }),
+        after.is_some(),
+        permit,
+    )
+    .await
 }
 
 pub(super) async fn collection(call: &Call) -> Result<Reply> {
     let permit = call.caller.limits.watches.take(1)?;
     let documents = collections::open(call).await?;
     let after = start(call, &documents.feed_range())?;
-    let feed = documents.watch(call.client(), after.as_ref()).await?;
-    respond(call, Box::new(JsonFeed { feed, format: document_change }), after.is_some(), permit)
-        .await
+    let feed = documents.watch_with(call.client(), &options(call, after.as_ref())?).await?;
+    if call.params.flag("lag")? {
+        return Ok(json!({"lag": feed.lag(call.client()).await?}).into());
+    }
+    let events = JsonFeed { feed, format: document_event, changes_max: changes_max(call)? };
+    respond(call, Box::new(events), after.is_some(), permit).await
+}
+
+/// Without `batch`, an event has one transaction, as clients of 0.1.4 may expect.
+fn changes_max(call: &Call) -> Result<usize> {
+    Ok(if call.params.flag("batch")? { usize::MAX } else { 1 })
+}
+
+fn options(call: &Call, after: Option<&FeedPosition>) -> Result<FeedOptions> {
+    let initial = call.params.flag("initial")?;
+    if initial && call.snapshot.is_some() {
+        return Err(invalid("initial", "not allowed together with snapshot"));
+    }
+    if call.params.flag("lag")? && after.is_none() {
+        return Err(invalid("lag", "needs a position in after"));
+    }
+    Ok(FeedOptions::new().after(after).initial(initial).previous(call.params.flag("previous")?))
 }
 
 /// An `EventSource` reconnects with its first URL, so the header takes precedence.
@@ -47,14 +77,21 @@ fn start(call: &Call, range: &KeyRange) -> Result<Option<FeedPosition>> {
 struct JsonFeed<T, F> {
     feed: Feed<T>,
     format: F,
+    changes_max: usize,
 }
 
 impl<T: Send + 'static, F: Fn(&T) -> String + Send + 'static> EventSource for JsonFeed<T, F> {
     fn next_change(&mut self) -> BoxFuture<'_, Result<Option<String>>> {
         Box::pin(async move {
-            let batch = self.feed.next().await?;
+            let was_copying = self.feed.position().is_copying();
+            let batch = self.feed.next_up_to(self.changes_max).await?;
             let changes: Vec<_> = batch.changes.iter().map(&self.format).collect();
-            Ok((!changes.is_empty()).then(|| format!("{{\"changes\":[{}]}}", changes.join(","))))
+            let copying = match was_copying {
+                true => format!(",\"copying\":{}", batch.position.is_copying()),
+                false if changes.is_empty() => return Ok(None),
+                false => String::new(),
+            };
+            Ok(Some(format!("{{\"changes\":[{}]{copying}}}", changes.join(","))))
         })
     }
 
@@ -68,6 +105,7 @@ impl From<FeedError> for Problem {
         match error {
             FeedError::Watch(cause) => cause.into(),
             FeedError::Document(cause) => cause.into(),
+            FeedError::Read(cause) => cause.into(),
             other => Code::Compacted.because(other),
         }
     }

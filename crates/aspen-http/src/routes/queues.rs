@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use aspen_core::{KeyRange, Revision, Value};
-use aspen_layers::coordination::{CoordinationError, Message, MessageId, Queue, QueueOptions};
+use aspen_layers::coordination::{
+    CoordinationError, Message, MessageId, MessageRef, Queue, QueueOptions,
+};
 use aspen_text::fields::Object;
 use futures_util::future::try_join_all;
 use serde_json::{Value as Json, json};
@@ -50,8 +52,16 @@ pub(super) async fn peek(call: &Call) -> Result<Reply> {
         return Err(invalid("delayed", "not allowed together with dead"));
     }
     let messages: Json = if is_dead {
-        let letters = queue.dead_letters(limit).await?.into_iter();
-        letters.map(|dead| message_json(Some(dead.id), &dead.body, dead.attempts)).collect()
+        let letters = queue.dead_letters(limit).await?;
+        let letters = letters.iter().zip(queue.failure_reasons(&letters).await?);
+        let messages = letters.map(|(dead, reason)| {
+            let mut json = message_json(Some(dead.id), &dead.body, dead.attempts);
+            if let Some(reason) = reason {
+                json["reason"] = reason.into();
+            }
+            json
+        });
+        messages.collect()
     } else {
         let waiting = if is_delayed {
             queue.peek_delayed(limit).await
@@ -60,6 +70,7 @@ pub(super) async fn peek(call: &Call) -> Result<Reply> {
         };
         let messages = waiting?.into_iter().map(|message| {
             let mut json = message_json(message.id, &message.body, message.attempts);
+            json["reference"] = message.reference.to_string().into();
             if is_delayed {
                 json["due_in_s"] = message.due_in.as_secs().into();
             } else {
@@ -80,8 +91,7 @@ pub(super) async fn send(call: &mut Call) -> Result<Reply> {
         return send_once(call, &queue, &body, delay).await;
     }
     if !delay.is_zero() {
-        queue.enqueue_after(call.value().await?, delay).await?;
-        return Ok(json!({"id": null}).into());
+        return Ok(scheduled(queue.submit(call.value().await?, delay).await?).into());
     }
     let id = queue.enqueue(call.value().await?).await?;
     Ok(json!({"id": id.to_string()}).into())
@@ -91,14 +101,39 @@ async fn send_once(call: &Call, queue: &Queue, body: &Value, delay: Duration) ->
     let partition = &queue.partition();
     idempotency::run(call, partition.as_bytes(), &|tx| {
         Box::pin(async move {
-            queue.enqueue_in(&tx, body.clone(), delay)?;
             if !delay.is_zero() {
-                return Ok(json!({"id": null}).into());
+                return Ok(scheduled(queue.submit_in(&tx, body.clone(), delay)?).into());
             }
+            queue.enqueue_in(&tx, body.clone(), delay)?;
             Ok(Answer::with_revision(json!({}), "id", vec![KeyRange::single(partition)]))
         })
     })
     .await
+}
+
+fn scheduled(reference: MessageRef) -> Json {
+    json!({"id": null, "reference": reference.to_string()})
+}
+
+pub(super) async fn cancel(call: &mut Call) -> Result<Reply> {
+    let body = call.arguments().await?;
+    let reference = Object::new("", &body, &["reference"])?.required("reference", Object::text)?;
+    let message = reference.parse().map_err(|error| invalid("reference", error))?;
+    if open(call, QueueOptions::default())?.cancel(message).await? {
+        return Ok(json!({}).into());
+    }
+    Err(Code::NotFound.because(format!("there is no waiting message {message}")))
+}
+
+pub(super) async fn purge(call: &Call) -> Result<Reply> {
+    let queue = open(call, QueueOptions::default())?;
+    let is_dead = call.params.flag("dead")?;
+    let deleted = if is_dead { queue.discard_all().await } else { queue.purge().await };
+    Ok(json!({"deleted": deleted?}).into())
+}
+
+pub(super) async fn remove(call: &Call) -> Result<Reply> {
+    Ok(json!({"deleted": open(call, QueueOptions::default())?.destroy().await?}).into())
 }
 
 pub(super) async fn receive(call: &mut Call) -> Result<Reply> {
@@ -145,8 +180,12 @@ pub(super) async fn ack(call: &mut Call) -> Result<Reply> {
 
 pub(super) async fn extend(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
-    let body = Object::new("", &body, &["receipt", "visibility_ms", "delay_ms"])?;
-    let message = delivery(call, &body)?;
+    let body = Object::new("", &body, &["receipt", "visibility_ms", "delay_ms", "reason"])?;
+    let reason = body.text("reason")?;
+    if reason.is_some() && body.number("visibility_ms")? > 0 {
+        return Err(invalid("reason", "allowed only if visibility_ms is 0"));
+    }
+    let message = reason.into_iter().fold(delivery(call, &body)?, Message::with_reason);
     settled(match (body.number("visibility_ms")?, body.integer("delay_ms")?) {
         (0, None) => message.give_back().await,
         (0, Some(delay_ms)) => message.give_back_after(Duration::from_millis(delay_ms)).await,

@@ -312,3 +312,38 @@ async fn a_collection_is_saved_and_put_back() {
     let tsv = ["export", file, "--format", "tsv-raw", "--collection", "issues"];
     assert_eq!(refused(&store, &tsv).await.0, 2);
 }
+
+#[tokio::test]
+async fn documents_are_updated_and_deleted_by_a_filter() {
+    let store = Arc::new(MemoryStore::new());
+    ok(&store, &["doc", "create", "c"]).await;
+    for id in ["1", "2", "3"] {
+        ok(&store, &["doc", "put", "c", id, &format!(r#"{{"n": {id}, "log": []}}"#)]).await;
+    }
+    let append = r#"[{"op": "add", "path": "/log/-", "value": 0}]"#;
+    for _ in 0..2 {
+        let update = ["doc", "update", "c", append, "--where", "n >= 2", "--name", "once"];
+        assert_eq!(lines(&store, &update).await, [json!({"matched": 2, "changed": 2})]);
+    }
+    assert_eq!(ok(&store, &["doc", "get", "c", "3"]).await.trim(), r#"{"n":3,"log":[0]}"#);
+    assert_eq!(ok(&store, &["doc", "delete", "c", "--where", "n = 1"]).await, "1 deleted\n");
+    assert_eq!(ok(&store, &["doc", "delete", "c", "--all"]).await, "2 deleted\n");
+    for unclear in [&["delete", "c"][..], &["delete", "c", "1", "--all"], &["update", "c", "{}"]] {
+        assert!(Cli::try_parse_from([&["aspen", "doc"], unclear].concat()).is_err());
+    }
+}
+
+#[tokio::test]
+async fn stored_keys_are_named_by_their_collection() {
+    let store = Arc::new(MemoryStore::new());
+    ok(&store, &["doc", "create", "shop/c"]).await;
+    ok(&store, &["index", "create", "shop/c", "by_n", "n"]).await;
+    ok(&store, &["doc", "put", "shop/c", "7", r#"{"n": 1}"#]).await;
+    let (database, mut names) = (Database::new(store.clone()), std::collections::BTreeSet::new());
+    let all = aspen_core::ScanRequest::new(aspen_core::KeyRange::all());
+    for entry in store.scan(all).await.unwrap().entries {
+        names.extend(Collections::default().describe_key(&database, &entry.key).await.unwrap());
+    }
+    let expected = ["document 7", "index by_n", "its definition and progress"];
+    assert!(names.iter().cloned().eq(expected.map(|it| format!("shop/c: {it}"))), "{names:?}");
+}

@@ -14,8 +14,11 @@ const KEYS_NAMED_MAX: usize = 3;
 /// Names the hot keys among `keys`, which are sorted by contention. These are notes, because the
 /// cluster itself is healthy.
 pub(super) fn examine(keys: &[ContendedKey]) -> Vec<Finding> {
-    let hot = keys.iter().filter(|key| key.conflicts.saturating_add(key.waits) >= HOT_EVENTS_MIN);
-    hot.take(KEYS_NAMED_MAX).map(hot_key).collect()
+    keys.iter().filter(|key| is_hot(key)).take(KEYS_NAMED_MAX).map(hot_key).collect()
+}
+
+pub(super) fn is_hot(key: &ContendedKey) -> bool {
+    key.conflicts.saturating_add(key.waits) >= HOT_EVENTS_MIN
 }
 
 fn hot_key(ContendedKey { key, conflicts, waits }: &ContendedKey) -> Finding {

@@ -16,6 +16,7 @@ use futures_util::future::join_all;
 use super::finding::Finding;
 use super::finding::Severity::Note;
 use crate::cluster_sample::{ClusterSample, REPORTS_TIMEOUT};
+use crate::key_names::possible_namespaces;
 use crate::text;
 
 /// A partition that fills a page is large.
@@ -60,10 +61,7 @@ async fn name(database: &Database, key: &Key) -> String {
 }
 
 async fn directory_of(database: &Database, key: &Key) -> Option<String> {
-    // A directory's prefix is its namespace, followed by a tuple-encoded number.
-    let bytes = partition(key.as_bytes());
-    for end in (0..bytes.len()).filter(|at| matches!(bytes[*at], 0x14..=0x1c)) {
-        let namespace = Namespace::new(bytes[..end].to_vec()).ok()?;
+    for namespace in possible_namespaces(key.as_bytes()) {
         if let Some(path) = directory_in(database, &namespace, key).await {
             return Some(path);
         }

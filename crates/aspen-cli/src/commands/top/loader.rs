@@ -18,6 +18,7 @@ use super::app::{App, Message, Screen};
 use super::key_tree::{self, folder_of};
 use crate::cluster_sample::{ClusterSample, REPORTS_TIMEOUT};
 use crate::commands::shard::resize;
+use crate::key_names::name_contended;
 use crate::outage::{ADVICE, OutageProbe};
 use crate::text;
 
@@ -241,7 +242,9 @@ pub(super) async fn sample(client: &Client, probe: &OutageProbe) -> Result<Messa
 pub(super) async fn contended(client: &Client, prefix: Vec<u8>) -> Message {
     let request = GetContendedKeys { range: KeyRange::prefix(prefix.clone()) };
     let keys = runtime::timeout(REPORTS_TIMEOUT, client.request(&request)).await;
-    Message::Contended(prefix, keys.ok().and_then(Result::ok).unwrap_or_default())
+    let mut keys = keys.ok().and_then(Result::ok).unwrap_or_default();
+    name_contended(client, &mut keys).await;
+    Message::Contended(prefix, keys)
 }
 
 /// Tries each node, and returns what happened and what to do.

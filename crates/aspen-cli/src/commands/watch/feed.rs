@@ -2,16 +2,13 @@
 
 use std::sync::Arc;
 
-use aspen_client::txn::{Database, RangeQuery};
+use aspen_client::txn::Database;
 use aspen_core::{KeyValueStore, Watch};
 use aspen_layers::Namespace;
-use aspen_layers::document::DocumentChange;
-use aspen_layers::feed::{Feed, FeedError, FeedPosition};
-use aspen_layers::query::Query;
+use aspen_layers::feed::{Feed, FeedError, FeedOptions, FeedPosition};
 use aspen_layers::table::TableKeys;
 use aspen_text::Dialect::Cli;
-use aspen_text::feed::{document_change, entry_change, table_event};
-use futures_util::TryStreamExt;
+use aspen_text::feed::{document_event, table_event};
 use serde_json::json;
 
 use super::contact::Contact;
@@ -28,16 +25,11 @@ pub(super) async fn table<S: KeyValueStore + Watch + 'static>(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let table = TableKeys::new(namespace, name);
-    let mut after = args.after.as_deref().map(str::parse::<FeedPosition>).transpose()?;
-    if args.initial {
-        let snapshot = Database::new(store.clone()).snapshot_of(&table.all()).await?;
-        let mut entries = Box::pin(snapshot.stream(RangeQuery::new(table.all())));
-        while let Some(entry) = entries.try_next().await? {
-            print(&[entry_change(&table, &entry.key, Some(&entry.value), Cli)], None, output)?;
-        }
-        after = Some(FeedPosition::new(&*store, &table.all(), snapshot.position().clone()));
+    let database = Database::new(store.clone());
+    let feed = Feed::open_with(&database, &*store, table.all(), &options(args)?).await?;
+    if args.lag {
+        return print_lag(feed.lag(&*store).await?, output);
     }
-    let feed = Feed::open(&*store, table.all(), after.as_ref()).await?;
     let contact = Contact::new(&*store, table.all(), args.give_up_after);
     follow(feed, |event| table_event(&table, event, Cli), contact, args, output).await
 }
@@ -49,24 +41,27 @@ pub(super) async fn collection<S: KeyValueStore + Watch + 'static>(
     args: &WatchArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let after = args.after.as_deref().map(str::parse::<FeedPosition>).transpose()?;
+    let options = options(args)?;
     let documents = doc::open(&Database::new(store.clone()), namespace, name).await?;
-    let feed = if args.initial {
-        let (snapshot, feed) = documents.snapshot_and_watch(&*store).await?;
-        let mut found = documents.find(&snapshot, Query::all()).await?;
-        while let Some(document) = found.try_next().await? {
-            let change = DocumentChange { id: document.id().clone(), document: Some(document) };
-            print(&[document_change(&change)], None, output)?;
-        }
-        feed
-    } else {
-        documents.watch(&*store, after.as_ref()).await?
-    };
+    let feed = documents.watch_with(&*store, &options).await?;
+    if args.lag {
+        return print_lag(feed.lag(&*store).await?, output);
+    }
     let contact = Contact::new(&*store, documents.feed_range(), args.give_up_after);
-    follow(feed, document_change, contact, args, output).await
+    follow(feed, document_event, contact, args, output).await
 }
 
-/// Prints the start, and then whole batches until there were at least `--events` changes.
+fn options(args: &WatchArgs) -> Result<FeedOptions, CliError> {
+    let after = args.after.as_deref().map(str::parse::<FeedPosition>).transpose()?;
+    Ok(FeedOptions::new().after(after.as_ref()).initial(args.initial).previous(args.previous))
+}
+
+fn print_lag(changes: u64, output: &mut Output) -> Result<(), CliError> {
+    if output.is_json() { output.json(&json!({"lag": changes})) } else { output.line(changes) }
+}
+
+/// Prints the initial copy without positions, then the start, and then whole batches until there
+/// were at least `--events` changes.
 async fn follow<T>(
     mut feed: Feed<T>,
     format: impl Fn(&T) -> String,
@@ -74,18 +69,25 @@ async fn follow<T>(
     args: &WatchArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    print(&[], Some(feed.position()), output)?;
-    let mut left = args.events.unwrap_or(u64::MAX);
-    while left > 0 {
+    let mut next = async |feed: &mut Feed<T>, changes_max: u64, output: &mut Output| {
         output.finish()?;
         let batch = tokio::select! {
             biased;
-            batch = feed.next() => batch?,
+            batch = feed.next_up_to(changes_max.try_into().unwrap_or(usize::MAX)) => batch?,
             given_up = contact.keep(output) => return Err(given_up),
         };
         contact.heard(output);
-        let changes: Vec<_> = batch.changes.iter().map(&format).collect();
-        print(&changes, Some(&batch.position), output)?;
+        Ok(batch.changes.iter().map(&format).collect::<Vec<_>>())
+    };
+    let mut left = args.events.unwrap_or(u64::MAX);
+    while feed.position().is_copying() {
+        let changes = next(&mut feed, u64::MAX, output).await?;
+        changes.chunks(1).try_for_each(|change| print(change, None, output))?;
+    }
+    print(&[], Some(feed.position()), output)?;
+    while left > 0 {
+        let changes = next(&mut feed, if args.batch { left } else { 1 }, output).await?;
+        print(&changes, Some(feed.position()), output)?;
         left = left.saturating_sub(changes.len() as u64);
     }
     output.finish()
@@ -104,6 +106,7 @@ impl From<FeedError> for CliError {
         match error {
             FeedError::Watch(cause) => cause.into(),
             FeedError::Document(cause) => cause.into(),
+            FeedError::Read(cause) => cause.into(),
             other => Self::Invalid(other.to_string()),
         }
     }
