@@ -95,3 +95,6 @@ impl NamedTable for NamedLayerTable {
         self.0.indexed_key(index, entry)
     }
 }
+
+#[cfg(all(test, not(madsim)))]
+mod tests;

@@ -176,9 +176,20 @@ pub(super) fn sample_other_types(
 ) -> Result<(), Failure> {
     let (columns, sampled) = (&table.indexes[index].1, &mut table.index_usage.lock().sampled);
     let wanted: Vec<Vec<ValueRange>> = conditions.wanted_in(columns);
-    for (place, (column, ranges)) in columns.iter().zip(&wanted).enumerate() {
-        let other = ranges.first().and_then(warnings::mismatched_values);
-        let Some(other) = other.filter(|_| sampled.len() < TYPE_SAMPLES_MAX) else { continue };
+    let others = wanted.iter().enumerate().flat_map(|(place, ranges)| {
+        // A list may have operands of several types.
+        let mut others = Vec::new();
+        for other in ranges.iter().filter_map(warnings::mismatched_values) {
+            if !others.contains(&other) {
+                others.push(other);
+            }
+        }
+        others.into_iter().map(move |other| (place, &columns[place], other))
+    });
+    for (place, column, other) in others {
+        if sampled.len() >= TYPE_SAMPLES_MAX {
+            break;
+        }
         let values = [&wanted[..place], &[vec![other]]].concat();
         let mut ranges = table.rows.index_ranges(index, &values).unwrap_or_default();
         if !ranges.first().is_some_and(|range| sampled.insert(range.start.clone())) {

@@ -115,13 +115,19 @@ pub(super) fn choose(table: &OpenTable, info: &mut IndexInfo<'_>) -> rusqlite::R
     let narrow = |rows: f64, (_, term): &(usize, SearchTerm)| {
         rows / if term.is_equality() && is_indexed(term.column) { 100.0 } else { 4.0 }
     };
+    // Each part of `a = 1 OR a = 2` also sees the whole as `a IN (1, 2)`, which narrows no further.
+    let mut distinct = chosen.clone();
+    distinct.sort_by_key(|(_, term)| (term.column, term.is_equality()));
+    distinct.dedup_by(|(_, one), (_, other)| {
+        one.column == other.column && one.is_equality() && other.is_equality()
+    });
     // A join ranks above any filter, so that SQLite avoids the product of two tables.
     let rows = match by_id {
         Some(_) => 1.0,
         None if is_join => JOIN_ROWS,
         None => {
             let all = if promised.is_some() { SCAN_ROWS * ORDERED_FRACTION } else { SCAN_ROWS };
-            chosen.iter().fold(all, narrow).max(10.0 * JOIN_ROWS)
+            distinct.iter().fold(all, narrow).max(10.0 * JOIN_ROWS)
         }
     };
     info.set_estimate(rows as i64, rows * 100.0);
