@@ -115,7 +115,11 @@ impl<T> Feed<T> {
         options: &FeedOptions,
         decode: Box<Decode<T>>,
     ) -> Result<Self, FeedError> {
-        let (updates, position) = start(store, &source, options).await?;
+        let mut options = options.clone();
+        if let Some(database) = database.filter(|_| options.initial && options.after.is_none()) {
+            options.after = Some(InitialCopy::start(database, store, &source).await?);
+        }
+        let (updates, position) = start(store, &source, &options).await?;
         let copy = position.is_copying().then(|| InitialCopy::new(database)).transpose()?;
         Ok(Self {
             source,
@@ -308,9 +312,7 @@ async fn start(
             let updates = store.watch(request).await?;
             let unknown = || WatchError::Bug("the store reports no positions".to_owned());
             let reached = updates.position().ok_or_else(unknown)?;
-            let mut position = FeedPosition::new(store, &source.range, reached);
-            position.uncopied = options.initial.then(Default::default);
-            Ok((updates, position))
+            Ok((updates, FeedPosition::new(store, &source.range, reached)))
         }
     }
 }
@@ -348,5 +350,23 @@ mod tests {
         let batch = runtime::timeout(3 * CHECKPOINT_INTERVAL, feed.next()).await.unwrap().unwrap();
         assert_eq!((batch.changes.len(), batch.position.reached), (0, Revision::new(1).into()));
         assert!(runtime::timeout(3 * CHECKPOINT_INTERVAL, feed.next()).await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_consumer_completes_its_copy_beside_a_writer() {
+        let store = std::sync::Arc::new(MemoryStore::new());
+        let set = |n: usize| store.set(Key::new(format!("{n:04}")).unwrap(), Value::default());
+        for n in 0..4 * FEED_BATCH_CHANGES_MAX {
+            set(n).await.unwrap();
+        }
+        let (database, options) = (Database::new(store.clone()), FeedOptions::new().initial(true));
+        let mut feed =
+            Feed::open_with(&database, &*store, KeyRange::all(), &options).await.unwrap();
+        for _ in 0..10 {
+            feed.next().await.unwrap();
+            runtime::sleep(Duration::from_secs(3)).await;
+            set(0).await.unwrap();
+        }
+        assert!(!feed.position().is_copying());
     }
 }

@@ -5,9 +5,10 @@ import signal
 import textwrap
 from collections import Counter
 from dataclasses import dataclass
+from typing import Annotated
 
 import pytest
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
 from support import TIMEOUT, cli, done, listed, until
 
 import aspen_db
@@ -34,12 +35,49 @@ async def test_documents_are_changed_through_the_model(either):
         await done(items.rewrite(to_cents, name="cents"))
     assert refused.value.__notes__ == ["stopped at document 7 after changing 7"]
     await done(plain.delete(7))
-    assert await done(items.rewrite(to_cents, name="cents", progress=seen.append)) == (9, 9)
-    assert seen == [(9, 9)]
+    assert await done(items.rewrite(to_cents, name="cents", progress=seen.append)) == (2, 2)
+    assert seen == [(2, 2)]
     assert await done(items.update_where(field("price") > "500", {"sold": True})) == (4, 4)
     assert await done(items.delete_where(field("sold") == False)) == (5, 5)  # noqa: E712
     left = [{"id": str(n), "price": 100 * n + 50, "extra": n, "sold": True} for n in (5, 6, 8, 9)]
     assert await listed(plain.find()) == left
+
+
+def test_slips_in_a_bulk_change_are_refused(db):
+    items = db.collection("items", model=Item)
+    items.insert({"id": "a", "price": 1, "old": {"price": 2}})
+    for where, problem in [('prize != "a"', "no field `prize`"), (None, "must not be None")]:
+        with pytest.raises(aspen_db.InvalidError, match=problem):
+            items.delete_where(where)
+    with pytest.raises(TypeError, match="either modify"):
+        items.rewrite(lambda item: item.pop("old"))
+    assert items.get("a") == Item("a", 1)
+
+
+def test_an_update_keeps_values_that_the_model_reads_with_a_loss(db):
+    class Ticket(BaseModel):
+        views: int
+        size: float
+        state: Annotated[str, AfterValidator(lambda state: f"({state})")]
+
+    stored = {"views": 0, "size": 2**53 + 1, "state": "late"}
+    db.collection("tickets").put("a", stored)
+    db.collection("tickets", model=Ticket).update("a", lambda ticket: setattr(ticket, "views", 1))
+    assert db.collection("tickets").get("a") == stored | {"views": 1}
+
+
+def test_a_patch_replaces_the_former_name_of_its_field(db):
+    class Note(BaseModel):
+        title: str
+
+        @model_validator(mode="before")
+        @classmethod
+        def rename(cls, fields):
+            return {**fields, "title": fields["name"]} if "name" in fields else fields
+
+    db.collection("notes").put("a", {"name": "old", "tag": 1})
+    assert db.collection("notes", model=Note).patch("a", {"title": "new"}).title == "new"
+    assert db.collection("notes").get("a") == {"title": "new", "tag": 1}
 
 
 def test_a_filter_finds_what_was_stored_under_an_attribute_name(db):

@@ -44,7 +44,7 @@ pub(crate) async fn beside_a_writer(db: Aspen) -> Result<()> {
         both
     };
     let (views, (first, second)) = try_join(viewing, raising).await?;
-    assert_eq!((first.matched, first.changed, second, raise().await?), (300, 300, first, first));
+    assert_eq!((first.changed + second.changed, raise().await?.matched), (300, 0));
     let all = shop.find(Query::all().ascending("@id")).all().await?;
     assert!(all.iter().map(|item| item.price).eq((0..100).chain(1_100..1_400)));
     assert_eq!(all.iter().map(|item| item.views).sum::<u64>(), views);
@@ -69,7 +69,7 @@ async fn a_change_stops_at_a_refused_document_and_resumes_there() -> Result<()> 
     let error = cents(333).await.unwrap_err();
     assert_eq!(error.to_string(), "no price (stopped at document 0333 after changing 332)");
     let done = cents(u64::MAX).await?;
-    assert_eq!((done.matched, done.changed), (700, 699));
+    assert_eq!((done.matched, done.changed), (367, 367));
     let all = shop.find(Query::all().ascending("@id")).all().await?;
     assert!(all.iter().map(|item| item.price).eq((0..700).map(|price| 100 * price)));
     Ok(())
@@ -108,21 +108,29 @@ async fn an_update_keeps_what_another_version_has_written() -> Result<()> {
         #[serde(alias = "remark", default, skip_serializing_if = "Option::is_none")]
         note: Option<String>,
         lines: Vec<Line>,
+        states: Vec<State>,
+    }
+    #[derive(Serialize, Deserialize)]
+    enum State {
+        Open,
+        #[serde(other)]
+        Unknown,
     }
     let db = Aspen::memory().await?;
     let carts = db.collection::<Cart>("carts").await?;
     let lines = json!([{"count": 1, "a/b": 1}, {"count": 2, "size": 2}]);
-    let stored = json!({"name": "old", "remark": "old", "lines": lines, "coupon": {"off": 5}});
+    let stored = json!({"name": "old", "remark": "old", "states": ["Late"], "lines": lines, "coupon": {"off": 5}});
     let id = db.transact(async |tx| Ok(carts.raw().add(tx.raw(), &stored).await?)).await?;
     carts
         .update(&id, |cart| (cart.title, cart.note, cart.lines[0].count) = ("new".into(), None, 7))
         .await?;
     carts.update(&id, |cart| cart.lines.insert(0, Line { count: 0 })).await?;
+    carts.update(&id, |cart| cart.states.push(State::Open)).await?;
     let found = db.transact(async |tx| Ok(carts.raw().get(tx.raw(), &id).await?)).await?;
     let lines = json!([{"count": 0}, {"count": 7, "a/b": 1}, {"count": 2, "size": 2}]);
     assert_eq!(
         found.unwrap().value()?,
-        json!({"title": "new", "lines": lines, "coupon": {"off": 5}})
+        json!({"title": "new", "states": ["Late", "Open"], "lines": lines, "coupon": {"off": 5}})
     );
     Ok(())
 }

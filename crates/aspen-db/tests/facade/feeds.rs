@@ -207,3 +207,25 @@ async fn a_copy_outlasts_the_history_of_its_start() -> Result<()> {
     assert!(view.into_values().eq(orders.find(Query::all().ascending("@id")).all().await?));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_starts_between_transactions_of_several_shards() -> Result<()> {
+    let db = Aspen::memory_with_shards(4).await?;
+    let write = async |db: Aspen, writer: u8| {
+        for round in 0_u64.. {
+            let keys = (1..9).map(|key| [b'k', writer, key]);
+            db.transact(async |tx| keys.clone().try_for_each(|key| tx.put(key, round.to_string())))
+                .await
+                .unwrap();
+        }
+    };
+    let writers = [1, 2, 3].map(|writer| runtime::spawn(write(db.clone(), writer)));
+    for _ in 0..300 {
+        let mut watch = db.watch_with("k", &FeedOptions::new().initial(true)).await?;
+        for keys in watch.next_batch().await?.changes.chunks(8) {
+            assert!(keys.len() == 8 && keys.iter().all(|key| key.value() == keys[0].value()));
+        }
+    }
+    assert!(writers.iter().all(|writer| !writer.is_finished()));
+    Ok(())
+}

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant, boxed};
-use aspen_core::{InvalidRequest, KeyRange, KeyValue, WatchChange, WatchError, WatchEvent};
+use aspen_core::{InvalidRequest, KeyRange, KeyValue, Watch, WatchChange, WatchError, WatchEvent};
 use aspen_txn::{Database, RangeQuery};
 use bytes::Bytes;
 
@@ -21,8 +21,9 @@ const PATIENCE_MIN: Duration = Duration::from_millis(50);
 
 pub(super) struct InitialCopy {
     database: Database,
-    /// The end of the pages' turn, and the start of the changes'.
-    turn_ends: Instant,
+    /// The end of the pages' turn, and the start of the changes'. It is set by the turn's first
+    /// page, so that a slow consumer cannot use the turn up before.
+    turn_ends: Option<Instant>,
     page_records: usize,
     /// How long the last read took.
     read_time: Duration,
@@ -35,19 +36,33 @@ pub(super) struct CopiedPage {
 }
 
 impl InitialCopy {
+    /// Returns the position before the first page. It must be a snapshot's: a watch from now on
+    /// skips the rest of a half-applied transaction, which a page at its position would lack too.
+    #[boxed]
+    pub(super) async fn start(
+        database: &Database,
+        store: &dyn Watch,
+        source: &FeedSource,
+    ) -> Result<FeedPosition, FeedError> {
+        let snapshot = database.snapshot_of(&source.range).await?;
+        let mut position = FeedPosition::new(store, &source.range, snapshot.position().clone());
+        position.uncopied = Some(Bytes::new());
+        Ok(position)
+    }
+
     pub(super) fn new(database: Option<&Database>) -> Result<Self, WatchError> {
         let unsupported =
             || InvalidRequest::new("the position is within an initial copy; use `Feed::open_with`");
         Ok(Self {
             database: database.ok_or_else(unsupported)?.clone(),
-            turn_ends: runtime::now() + TURN,
+            turn_ends: None,
             page_records: FEED_BATCH_CHANGES_MAX,
             read_time: Duration::ZERO,
         })
     }
 
     pub(super) fn has_turn(&self) -> bool {
-        runtime::now() < self.turn_ends
+        self.turn_ends.is_none_or(|end| runtime::now() < end)
     }
 
     /// Returns how long to wait for a change. One of several shards takes a few round trips.
@@ -57,8 +72,8 @@ impl InitialCopy {
 
     /// Ends the turn of the changes if it is over, or if none has come for a while.
     pub(super) fn changes_drained(&mut self, is_quiet: bool) {
-        if is_quiet || runtime::now() >= self.turn_ends + TURN {
-            self.turn_ends = runtime::now() + TURN;
+        if is_quiet || self.turn_ends.is_some_and(|start| runtime::now() >= start + TURN) {
+            self.turn_ends = None;
         }
     }
 
@@ -70,6 +85,7 @@ impl InitialCopy {
         at: &FeedPosition,
     ) -> Result<Option<CopiedPage>, FeedError> {
         let began = runtime::now();
+        self.turn_ends.get_or_insert(began + TURN);
         match self.try_read(source, at).await {
             Ok(page) => {
                 self.read_time = runtime::elapsed(began).min(TURN);
@@ -77,7 +93,7 @@ impl InitialCopy {
             }
             // The watch moves on to a readable position, or reports that its changes are gone.
             Err(FeedError::Read(error)) if error.is_retryable() => {
-                (self.turn_ends, self.read_time) = (runtime::now(), TURN);
+                (self.turn_ends, self.read_time) = (Some(runtime::now()), TURN);
                 Ok(None)
             }
             Err(error) => Err(error),

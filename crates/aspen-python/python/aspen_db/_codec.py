@@ -108,13 +108,17 @@ class DocumentCodec(Generic[T]):
     def _json_of(self, value: Any) -> Any:
         return json.loads(_json.encode_document(_json.typed(value) if self.model else value))
 
+    def _read(self, fields: Any, id: str) -> Any:
+        """Return a document as the model reads it, or None if it cannot."""
+        try:
+            return self._json_of(self.decode(Document(fields, id)))
+        except InvalidError:
+            return None
+
     def _reads_as(self, fields: Any, id: str, wanted: Any, names: Iterable[str]) -> bool:
         """Return whether the model reads some of the fields of a document as `wanted` has them."""
-        try:
-            read = self._json_of(self.decode(Document(fields, id)))
-        except InvalidError:
-            return False
-        return all(same(read.get(name), wanted.get(name)) for name in names)
+        read = self._read(fields, id)
+        return read is not None and all(same(read.get(name), wanted.get(name)) for name in names)
 
     def changed(self, stored: Document, change: Callable[[T], T | None]) -> Document:
         value = self.decode(stored)
@@ -135,13 +139,20 @@ class DocumentCodec(Generic[T]):
         if same(kept, after):
             return after
         wanted = self._json_of(self.decode(after))
-        if self._reads_as(kept, stored.id, wanted, wanted):
+
+        def is_right(fields: Any) -> bool:
+            # A validator may change a value again at each read.
+            read = self._read(fields, stored.id)
+            return read is not None and all(
+                same(read.get(name), value) or same(read.get(name), after.get(name))
+                for name, value in wanted.items()
+            )
+
+        if is_right(kept):
             return kept
         # The model reads some of them under another name, so they would undo the change.
         return after | {
-            name: value
-            for name, value in kept.items()
-            if self._reads_as(after | {name: value}, stored.id, wanted, wanted)
+            name: value for name, value in kept.items() if is_right(after | {name: value})
         }
 
     def patch(self, patch: Mapping[str, Any] | list[Any], *, converts: bool = True) -> Any:
@@ -164,16 +175,34 @@ class DocumentCodec(Generic[T]):
         fields = _native.Collection.patched(stored, patch)
         if not isinstance(fields, dict):
             raise InvalidError("the patched document is not a JSON object")
-        return self._revised(stored, fields)
+        return self._revised(stored, self._without_former_names(stored, fields))
+
+    def _without_former_names(self, stored: Document, fields: dict[str, Any]) -> dict[str, Any]:
+        """Drop the stored fields that the model would read in place of a changed one."""
+        before = (self.model and self._read(stored, stored.id)) or {}
+        former = [name for name in stored if before and name not in before and name in fields]
+        if not former or (read := self._read(fields, stored.id)) is None:
+            return fields
+        changed = {it for it in fields if not same(fields[it], stored.get(it, ABSENT))}
+        undone = {it for it in changed & before.keys() if same(read.get(it), before[it])}
+        for name in former if undone else ():
+            rest = {other: value for other, value in fields.items() if other != name}
+            is_read = not self._reads_as(rest, stored.id, read, undone)
+            if is_read and self._reads_as(rest, stored.id, read, read.keys() - undone):
+                return self._without_former_names(stored, rest)
+        return fields
 
     def rewritten(self, stored: Document, function: Callable[[Document], Any]) -> Document | None:
         """Let `function` change the stored JSON. Return None if it has not."""
         copy = Document(deepcopy(dict(stored)), stored.id)
         result = function(copy)
-        if result is not None and not isinstance(result, dict):
-            raise TypeError("`function` must modify the dict in place, or return a new one")
         fields = copy if result is None else result
-        return None if same(fields, stored) else self._revised(stored, fields)
+        # `lambda document: document.pop(name)` must not store what it has removed.
+        if not isinstance(fields, dict) or (fields is not copy and not same(copy, stored)):
+            raise TypeError("`function` must either modify the dict in place or return a new one")
+        if same(fields, stored):
+            return None
+        return self._revised(stored, self._without_former_names(stored, fields))
 
     def _revised(self, stored: Document, value: Any) -> Document:
         return Document(self.encode(value, stored.id, str, stored)[1], stored.id)

@@ -23,9 +23,10 @@ def merged(stored: Any, before: Any, after: Any) -> Any:
             for name, value in after.items()
         }
         return changed | {name: value for name, value in unknown.items() if name not in changed}
-    if all(isinstance(value, list) for value in (stored, before, after)):
-        return _merged_items(stored, before, after) if len(stored) == len(before) else after
-    return after
+    if all(isinstance(it, list) for it in (stored, before, after)) and len(stored) == len(before):
+        return _merged_items(stored, before, after)
+    # The model may lose something when it reads a value, such as an unknown member of an enum.
+    return stored if stored is not ABSENT and same(before, after) else after
 
 
 def _merged_items(stored: list[Any], before: list[Any], after: list[Any]) -> list[Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import dataclasses
 import json
 import re
@@ -33,6 +34,7 @@ class Translation:
         self._id_field = id_field
         self.indexes: list[Index] = []
         self.has_had_field: Callable[[str], bool] = lambda _: False
+        self._is_strict = False
         self._has_model = model is not None
         self._declared: list[Index] = []
         self._outdated: set[str] = set()
@@ -46,6 +48,19 @@ class Translation:
         if not self._has_model or index in self._outdated:
             return where, order, limit
         return self.where(where, index), [self._order(path) for path in order], limit
+
+    def strictly(self, where: Where) -> Where:
+        """Like `where`, for a deletion: what would be a warning is an error."""
+        if where is None:
+            raise InvalidError("`where` must not be None; to delete all, use `drop_collection`")
+        strict = copy.copy(self)
+        strict._is_strict = True
+        return strict.where(where)
+
+    def _doubt(self, problem: str) -> None:
+        if self._is_strict:
+            raise InvalidError(problem)
+        warn(UserWarning(problem))
 
     def where(self, where: Where, index: str | None = None) -> Where:
         """Return a filter with stored names and values, which also matches by defaults."""
@@ -84,7 +99,7 @@ class Translation:
             warn(UserWarning(f"index {name!r} has no effect: {problem}; {advice}"))
 
     def warn_of_unknown(self, path: str, subject: str) -> None:
-        warn(UserWarning(f"{subject}: {self._model_name} stores no field `{path}`"))
+        self._doubt(f"{subject}: {self._model_name} stores no field `{path}`")
 
     def _resolve(self, path: str, subject: str) -> tuple[str, Shape]:
         """Return the stored form of a path, and the shape of its values."""
@@ -176,5 +191,5 @@ class Translation:
             return stored_form(shape, value, is_bound) if type(given) in JSON_SCALARS else value
         except ValueError as error:
             subject = f"field `{path}` of {self._model_name}"
-            warn(UserWarning(f"ambiguous comparison of {subject} with {value!r}: {error}"))
+            self._doubt(f"ambiguous comparison of {subject} with {value!r}: {error}")
             return given

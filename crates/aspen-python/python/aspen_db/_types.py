@@ -46,7 +46,7 @@ class Change(Generic[K, V]):
 
 
 class Progress(NamedTuple):
-    """How many documents a bulk change has found, and how many of them it has changed."""
+    """How many documents one run of a bulk change has found, and how many it has changed."""
 
     matched: int
     changed: int

@@ -321,9 +321,9 @@ async fn documents_are_updated_and_deleted_by_a_filter() {
         ok(&store, &["doc", "put", "c", id, &format!(r#"{{"n": {id}, "log": []}}"#)]).await;
     }
     let append = r#"[{"op": "add", "path": "/log/-", "value": 0}]"#;
-    for _ in 0..2 {
+    for count in [2, 0] {
         let update = ["doc", "update", "c", append, "--where", "n >= 2", "--name", "once"];
-        assert_eq!(lines(&store, &update).await, [json!({"matched": 2, "changed": 2})]);
+        assert_eq!(lines(&store, &update).await, [json!({"matched": count, "changed": count})]);
     }
     assert_eq!(ok(&store, &["doc", "get", "c", "3"]).await.trim(), r#"{"n":3,"log":[0]}"#);
     assert_eq!(ok(&store, &["doc", "delete", "c", "--where", "n = 1"]).await, "1 deleted\n");

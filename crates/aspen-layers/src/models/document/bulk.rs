@@ -21,7 +21,7 @@ pub enum Edit {
     Delete,
 }
 
-/// How far a [`BulkChange`] has come. A named one includes its earlier runs.
+/// What one run of a [`BulkChange`] has done so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BulkProgress {

@@ -1,4 +1,4 @@
-//! Keeps the stored fields that a Rust type does not know when it updates a document.
+//! Keeps what a Rust type does not know, or has not changed, when it updates a document.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,15 @@ use serde_json::Value;
 /// Returns a document as the type would write it after reading it, if it can read it.
 type Reread<'a> = dyn Fn(&Value) -> Option<Value> + 'a;
 
-struct UnknownField<'a> {
-    /// The JSON Pointer of its object in the updated document.
-    object: String,
-    name: &'a str,
+struct KeptValue<'a> {
+    /// The JSON Pointer of its object or array in the updated document.
+    parent: String,
+    /// Its name or index there.
+    place: String,
     value: &'a Value,
 }
 
-/// Adds the fields of `stored` that are not in `before` to `after`. Those two are the type's JSON.
+/// Applies the change from `before` to `after`, which are the type's JSON, to what is stored.
 pub(super) fn with_unknown_fields(
     stored: &Value,
     before: &Value,
@@ -34,13 +35,17 @@ pub(super) fn with_unknown_fields(
 /// Leaves out the fields that the type does read, such as the former name of a renamed one.
 fn add_ignored(
     document: &mut Value,
-    fields: &[UnknownField<'_>],
+    fields: &[KeptValue<'_>],
     is_ignored: &dyn Fn(&Value) -> bool,
 ) {
     let mut merged = document.clone();
-    for UnknownField { object, name, value } in fields {
-        if let Some(Value::Object(object)) = merged.pointer_mut(object) {
-            object.insert((*name).to_owned(), (*value).clone());
+    for KeptValue { parent, place, value } in fields {
+        match (merged.pointer_mut(parent), place.parse::<usize>()) {
+            (Some(Value::Object(object)), _) => {
+                drop(object.insert(place.clone(), (*value).clone()))
+            }
+            (Some(Value::Array(items)), Ok(index)) => items[index] = (*value).clone(),
+            _ => {}
         }
     }
     if is_ignored(&merged) {
@@ -57,19 +62,22 @@ fn collect<'a>(
     before: &Value,
     after: &Value,
     at: &str,
-    unknown: &mut Vec<UnknownField<'a>>,
+    unknown: &mut Vec<KeptValue<'a>>,
 ) {
+    let mut visit = |place: String, value: &'a Value, read: Option<(&Value, &Value)>| match read {
+        Some((before, _)) if before == value => {}
+        Some((before, after)) if before != after || value.is_object() && after.is_object() => {
+            let at = format!("{at}/{}", place.replace('~', "~0").replace('/', "~1"));
+            collect(value, before, after, &at, unknown);
+        }
+        // The type may lose something when it reads a value, such as an unknown variant.
+        _ => unknown.push(KeptValue { parent: at.to_owned(), place, value }),
+    };
     match (stored, before, after) {
-        _ if stored == before => {}
         (Value::Object(stored), Value::Object(before), Value::Object(after)) => {
             for (name, value) in stored {
-                match (before.get(name), after.get(name)) {
-                    (None, None) => unknown.push(UnknownField { object: at.into(), name, value }),
-                    (Some(before), Some(after)) => {
-                        let at = format!("{at}/{}", name.replace('~', "~0").replace('/', "~1"));
-                        collect(value, before, after, &at, unknown);
-                    }
-                    _ => {}
+                if before.contains_key(name) == after.contains_key(name) {
+                    visit(name.clone(), value, before.get(name).zip(after.get(name)));
                 }
             }
         }
@@ -78,8 +86,7 @@ fn collect<'a>(
         {
             for (place, source) in origins(before, after).into_iter().enumerate() {
                 let Some(source) = source else { continue };
-                let at = format!("{at}/{place}");
-                collect(&stored[source], &before[source], &after[place], &at, unknown);
+                visit(place.to_string(), &stored[source], Some((&before[source], &after[place])));
             }
         }
         _ => {}

@@ -210,7 +210,8 @@ class Collection(_Documents[D]):
         progress: Callable[[Progress], object] | None = None,
     ) -> Progress:
         """Delete all matching documents; see `rewrite`."""
-        return run_bulk(self._db, self._bulk(where, name), None, progress)
+        run = self._handle.bulk((self._codec.translation.strictly(where), [], None), name)
+        return run_bulk(self._db, run, None, progress)
 
     def rewrite(
         self,

@@ -1,6 +1,7 @@
 """Running the transactions of a change of many documents."""
 
 from collections.abc import Callable
+from inspect import isawaitable
 
 from aspen_db import _native
 from aspen_db._base import add_note
@@ -35,6 +36,6 @@ async def run_bulk(
                 raise
         else:
             progress = Progress(*await wait(run.committed()))
-            if observe:
-                observe(progress)
+            if observe and isawaitable(observed := observe(progress)):
+                await observed
     return progress

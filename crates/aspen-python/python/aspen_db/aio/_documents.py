@@ -186,7 +186,8 @@ class Collection(_Documents[D]):
         name: str | None = None,
         progress: Callable[[Progress], object] | None = None,
     ) -> Progress:
-        return await run_bulk(self._db, self._bulk(where, name), None, progress)
+        run = self._handle.bulk((self._codec.translation.strictly(where), [], None), name)
+        return await run_bulk(self._db, run, None, progress)
 
     async def rewrite(
         self,

@@ -35,7 +35,6 @@ struct Checkpoint {
     last: String,
     /// The highest id at the start, so that inserts do not prolong the change.
     end: String,
-    progress: BulkProgress,
 }
 
 /// The latest attempt of a step.
@@ -46,6 +45,7 @@ struct Attempt {
     documents: Vec<Document>,
     /// The checkpoint once it is committed.
     reached: Checkpoint,
+    changed: usize,
     /// Whether another run has moved the stored checkpoint. `reached` is that one then.
     is_overtaken: bool,
 }
@@ -54,6 +54,7 @@ struct Attempt {
 pub struct BulkRun {
     change: BulkChange,
     checkpoint: Option<Checkpoint>,
+    progress: BulkProgress,
     pace: Pace,
     ids: Vec<DocumentId>,
     /// Whether no document matches after `ids`.
@@ -70,13 +71,13 @@ impl BulkRun {
         let mut pace = Pace::default();
         pace.limit(STEP_DOCUMENTS_MAX);
         let (began, rest, attempt) = (runtime::now(), Default::default(), Mutex::default());
-        let ids = Vec::new();
-        Self { change, checkpoint: None, pace, ids, is_last_step: false, began, rest, attempt }
+        let (ids, progress, is_last_step) = Default::default();
+        Self { change, checkpoint: None, progress, pace, ids, is_last_step, began, rest, attempt }
     }
 
     /// Returns what has been committed.
     pub fn progress(&self) -> BulkProgress {
-        self.checkpoint.as_ref().map(|checkpoint| checkpoint.progress).unwrap_or_default()
+        self.progress
     }
 
     /// Prepares the next step. Returns false if the change is complete.
@@ -87,16 +88,16 @@ impl BulkRun {
     pub async fn next_step(&mut self) -> Result<bool, DocumentError> {
         (self.ids, self.attempt) = Default::default();
         let documents = self.change.documents.clone();
-        let (last, end) = match self.checkpoint.clone() {
+        if self.checkpoint.is_none() {
+            self.checkpoint = documents.database().run(async |tx| self.stored(&tx).await).await?;
+        }
+        let Checkpoint { last, end } = match self.checkpoint.clone() {
             Some(done) if done.last == done.end => return Ok(false),
-            Some(checkpoint) => (checkpoint.last, checkpoint.end),
-            None => {
-                // Even with nothing to do, the first step records that a named change is finished.
-                let first = self.first_checkpoint().await?;
-                self.checkpoint = Some(first.clone());
-                (first.last, first.end)
-            }
+            Some(checkpoint) => checkpoint,
+            // Even with nothing to do, the first step records that a named change is finished.
+            None => self.first_checkpoint().await?,
         };
+        self.checkpoint = Some(Checkpoint { last: last.clone(), end: end.clone() });
         let (worked, pause) = std::mem::take(&mut self.rest);
         runtime::sleep(pause).await;
         self.pace.yield_to_clients(documents.database(), worked).await;
@@ -111,9 +112,6 @@ impl BulkRun {
 
     async fn first_checkpoint(&self) -> Result<Checkpoint, DocumentError> {
         let documents = self.change.documents.using_index(ID_PATH);
-        if let Some(stored) = documents.database().run(async |tx| self.stored(&tx).await).await? {
-            return Ok(stored);
-        }
         let highest = Query::all().descending(ID_PATH).limit(1);
         let mut found = documents.select(&documents.snapshot().await?, highest, [""; 0]).await?;
         let end = found.try_next().await?.map(|(id, _)| id.to_string()).unwrap_or_default();
@@ -174,7 +172,7 @@ impl BulkRun {
     /// As [`crate::document::Collection::upsert`].
     #[boxed]
     pub async fn write(&self, tx: &Transaction, edits: Vec<Edit>) -> Result<(), DocumentError> {
-        let (documents, mut reached) = match &*self.attempt.lock() {
+        let (documents, Checkpoint { last, end }) = match &*self.attempt.lock() {
             Some(read) if !read.is_overtaken => (read.documents.clone(), read.reached.clone()),
             _ => return Ok(()),
         };
@@ -189,15 +187,11 @@ impl BulkRun {
                 Edit::Keep | Edit::Replace(_) => {}
             }
         }
-        reached.progress.matched += documents.len() as u64;
-        reached.progress.changed += writes.len() as u64;
+        self.attempt.lock().iter_mut().for_each(|attempt| attempt.changed = writes.len());
         self.change.documents.write(tx, writes).await?;
         if let Some(key) = self.key()? {
-            let Checkpoint { last, end, progress } = reached.clone();
-            let packed = tuple::pack(&(VERSION, last, end, progress.matched, progress.changed))?;
-            tx.set(key, Value::new(packed)?)?;
+            tx.set(key, Value::new(tuple::pack(&(VERSION, last, end))?)?)?;
         }
-        self.attempt.lock().iter_mut().for_each(|attempt| attempt.reached = reached.clone());
         Ok(())
     }
 
@@ -210,6 +204,8 @@ impl BulkRun {
             let worked = attempt.documents.len();
             self.rest = (worked, self.pace.done(attempt.size, runtime::elapsed(self.began)));
             self.checkpoint = Some(attempt.reached);
+            self.progress.matched += worked as u64;
+            self.progress.changed += attempt.changed as u64;
         }
         self.progress()
     }
@@ -243,9 +239,7 @@ impl BulkRun {
         let Some(key) = self.key()? else { return Ok(None) };
         let Some(stored) = tx.get(&key).await? else { return Ok(None) };
         match tuple::unpack(stored.as_bytes()) {
-            Ok((VERSION, last, end, matched, changed)) => {
-                Ok(Some(Checkpoint { last, end, progress: BulkProgress { matched, changed } }))
-            }
+            Ok((VERSION, last, end)) => Ok(Some(Checkpoint { last, end })),
             _ => Err(DocumentError::corrupt("the progress of a change", "its format is unknown")),
         }
     }
