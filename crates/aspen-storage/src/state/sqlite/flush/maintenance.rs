@@ -84,10 +84,12 @@ impl<'a> Maintenance<'a> {
         Ok(has_more || is_long || is_oversized)
     }
 
-    /// The second half of a log that a reader holds is left to writers.
+    /// The second half of a log that a reader holds is left to writers. So is a disk with little
+    /// room, because maintenance frees nothing until the next checkpoint.
     pub(super) fn has_room(&self) -> Result<bool, StateError> {
         self.keep_wal_short()?;
-        Ok(self.core.throttle.lock().held_wal < 0.5)
+        let fills_disk = self.core.has_long_reader() && self.core.space.is_wal_too_long();
+        Ok(!fills_disk && self.core.throttle.lock().held_wal < 0.5)
     }
 
     /// Runs a checkpoint if one is due.
