@@ -229,7 +229,7 @@ impl RaftHost {
     /// Says how much disk space is free. Logs are kept shorter as it runs out.
     #[doc(hidden)]
     pub fn set_disk_room(&self, bytes: u64) {
-        self.vitals.space.room_bytes.store(bytes, Ordering::Relaxed);
+        self.vitals.space.set_room(bytes);
     }
 
     /// What its replicas have done, those of all groups together.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use aspen_core::NodeId;
 use aspen_core::runtime::{self, Instant};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::standing::silent_members;
 use super::survey::{self, Survey};
@@ -21,9 +22,14 @@ const REPORT_LASTS: Duration = Duration::from_secs(4);
 /// With less room, leases do not expire: their keys' deletions would take the last of it.
 const EXPIRY_ROOM_BYTES: u64 = if cfg!(madsim) { 128 << 10 } else { 12 << 20 };
 
+/// With less room, a second of fast writes could make the logs outgrow their share of it.
+const TIGHT_ROOM_BYTES: u64 = 2 << 30;
+
 pub(crate) struct SpaceReports {
     /// This node's free bytes.
-    pub(crate) room_bytes: AtomicU64,
+    room_bytes: AtomicU64,
+    /// Notified by each measurement that finds little room.
+    pub(crate) tight: Notify,
     /// The peers whose disks are full, and when they last said so.
     full_peers: Mutex<BTreeMap<NodeId, Instant>>,
     reported: Mutex<Option<Instant>>,
@@ -31,12 +37,19 @@ pub(crate) struct SpaceReports {
 
 impl Default for SpaceReports {
     fn default() -> Self {
-        let (full_peers, reported) = Default::default();
-        Self { room_bytes: u64::MAX.into(), full_peers, reported }
+        let (tight, full_peers, reported) = Default::default();
+        Self { room_bytes: u64::MAX.into(), tight, full_peers, reported }
     }
 }
 
 impl SpaceReports {
+    pub(crate) fn set_room(&self, bytes: u64) {
+        self.room_bytes.store(bytes, Relaxed);
+        if bytes < TIGHT_ROOM_BYTES {
+            self.tight.notify_waiters();
+        }
+    }
+
     /// Returns the room that one group's log may take.
     pub(crate) fn log_bytes_max(&self) -> u64 {
         self.room_bytes.load(Relaxed) / 8

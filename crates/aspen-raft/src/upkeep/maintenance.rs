@@ -4,6 +4,7 @@ use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aspen_core::runtime::Instant;
 use aspen_core::{Command, GroupId, Proposal, Revision, runtime};
 
 use crate::group::Group;
@@ -36,7 +37,7 @@ pub(crate) async fn run(group: Weak<Group>, timer: SharedTimer) {
     let mut finisher = ChangeFinisher::default();
     let mut next_tick = runtime::now() + FIRST_TICK;
     for ticks in 0.. {
-        runtime::sleep_until(next_tick).await;
+        wait_for_tick(&group, next_tick).await;
         let Some(group) = group.upgrade() else { return };
         if group.replica.is_stopping() {
             return;
@@ -57,6 +58,22 @@ pub(crate) async fn run(group: Weak<Group>, timer: SharedTimer) {
         save_upkeep_if_due(&group.replica, ticks);
         finisher.tick(&group.replica).await;
         next_tick = timer.next_tick(TICK);
+    }
+}
+
+/// Meanwhile keeps the log short on a disk with little room. The log's file keeps the space that a
+/// burst has taken, and a follower cannot refuse writes.
+async fn wait_for_tick(group: &Weak<Group>, tick: Instant) -> Option<()> {
+    let vitals = group.upgrade()?.replica.vitals.clone();
+    loop {
+        tokio::select! {
+            biased;
+            () = runtime::sleep_until(tick) => return Some(()),
+            () = vitals.space.tight.notified() => {}
+        }
+        let group = group.upgrade().filter(|group| !group.replica.is_stopping())?;
+        // The tick reports a failure.
+        let _ = keep_log_short(&group.replica).await;
     }
 }
 
