@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use aspen_core::{Lane, NodeId, PeerRequest, TransportError};
+use aspen_core::{Lane, NodeId, PeerRequest, TransportError, runtime};
 use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 
@@ -46,8 +46,7 @@ impl Survey {
     pub(crate) fn timeout(&self, replica: &Replica) -> Duration {
         let (is_ping, timeout) =
             (self.nodes.is_empty() && !self.syncs, replica.options.vote_timeout());
-        // A starved node may be paused before it sends this, and again before it reads the answer.
-        3 * replica.vitals.lateness() + if is_ping { timeout } else { 2 * timeout + SLOW }
+        if is_ping { timeout } else { 2 * timeout + SLOW }
     }
 }
 
@@ -86,10 +85,17 @@ pub(crate) async fn ask_within(
 ) -> Conditions {
     let Ok(payload) = message::encode(survey) else { return Conditions::new() };
     let request = PeerRequest { group: replica.group, kind: MessageKind::Survey as u8, payload };
+    // A starved node may be paused before it sends this, and again before it reads the answer.
+    let pauses = 3 * replica.vitals.lateness();
     let ask_one = |node: NodeId| {
-        let call = replica.transport.call(node, Lane::Consensus, request.clone(), timeout);
+        let call = replica.transport.call(node, Lane::Consensus, request.clone(), timeout + pauses);
         async move {
-            match call.await {
+            let answer = tokio::select! {
+                biased;
+                answer = call => answer,
+                () = recovered(replica, timeout), if !pauses.is_zero() => return None,
+            };
+            match answer {
                 Ok(answer) => {
                     let condition: Option<Condition> = message::decode(&answer).ok();
                     let is_full = condition.as_ref().is_some_and(|it| it.is_disk_full);
@@ -103,6 +109,15 @@ pub(crate) async fn ask_within(
     };
     let calls: Vec<_> = nodes.iter().copied().map(ask_one).collect();
     join_all(calls).await.into_iter().flatten().collect()
+}
+
+/// Returns after a multiple of `timeout`, once timers are on time again. Waiting for pauses that do
+/// not come would keep the watchdog from its next round.
+async fn recovered(replica: &Replica, timeout: Duration) {
+    runtime::sleep(timeout).await;
+    while !replica.vitals.lateness().is_zero() {
+        runtime::sleep(timeout).await;
+    }
 }
 
 pub(crate) async fn answer(replica: &Replica, survey: Survey) -> Condition {
