@@ -61,6 +61,8 @@ struct Timings {
     worst: Option<(Duration, Instant)>,
     slow_syncs: Option<Streak>,
     late_wake_ups: Option<Streak>,
+    /// Only a gap ends such a series: a throttled state lets an entry pass at once after a wait.
+    slow_applies: BTreeMap<GroupId, Streak>,
 }
 
 /// The unfinished operations of one kind in one group.
@@ -156,6 +158,16 @@ impl Vitals {
         self.disk_slowness().max(self.starvation())
     }
 
+    /// Returns how long a group's applies take, if slow ones have followed each other for `age`.
+    /// A write may wait for all of them, although none has stalled.
+    pub(crate) fn apply_slowness(&self, group: GroupId, age: Duration) -> Option<Duration> {
+        let (timings, now) = (self.timings.lock(), runtime::now());
+        let running = timings.pending.get(&(Io::Apply, group));
+        let began = running.and_then(|queue| queue.began.values().next().copied()).unwrap_or(now);
+        let streak = timings.slow_applies.get(&group).filter(|streak| streak.reaches(began))?;
+        (now >= streak.since + age).then(|| streak.took.max(now - began))
+    }
+
     fn disk_slowness(&self) -> Option<Duration> {
         let streak = self.timings.lock().slow_syncs?;
         // A write may wait for two syncs, so waiting for the next sample would take too long.
@@ -219,8 +231,13 @@ impl Drop for IoTimer {
             queue.moved = Some(now);
         }
         timings.add(took, now, self.vitals.stall_time);
-        if self.queue.0 == Io::LogWrite {
-            timings.slow_syncs = Streak::extend(timings.slow_syncs, took, now);
+        match self.queue {
+            (Io::LogWrite, _) => timings.slow_syncs = Streak::extend(timings.slow_syncs, took, now),
+            (Io::Apply, group) if took >= SLOW => {
+                let open = timings.slow_applies.remove(&group).filter(|it| it.reaches(now - took));
+                timings.slow_applies.extend(Streak::extend(open, took, now).map(|it| (group, it)));
+            }
+            _ => {}
         }
     }
 }
@@ -237,6 +254,11 @@ impl Streak {
     fn extend(streak: Option<Self>, took: Duration, now: Instant) -> Option<Self> {
         let since = streak.map_or(now - took, |streak| streak.since);
         (took >= SLOW).then_some(Self { since, latest: now, took })
+    }
+
+    /// Returns whether an operation that began then follows the series without a gap.
+    fn reaches(&self, began: Instant) -> bool {
+        began < self.latest + SLOW
     }
 }
 
@@ -286,6 +308,23 @@ mod tests {
         // This one is served from memory.
         vitals.time(Io::Read, GroupId::META, async {}).await;
         assert_eq!(causes(&vitals), [Ailment::READ_STALLED]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn applies_that_are_slow_add_up_until_there_is_a_gap() {
+        let (vitals, group) = (Vitals::new(&RaftOptions::default()), GroupId::ETCD);
+        let (age, step) = (vitals.stall_time, vitals.stall_time / 2);
+        let apply = |took| vitals.time(Io::Apply, group, runtime::sleep(took));
+        apply(step).await;
+        apply(Duration::ZERO).await;
+        assert_eq!(vitals.apply_slowness(group, age), None);
+        apply(step).await;
+        assert!(vitals.apply_slowness(group, age) >= Some(step));
+        assert_eq!(vitals.apply_slowness(GroupId::META, age), None);
+        runtime::sleep(SLOW).await;
+        assert_eq!(vitals.apply_slowness(group, age), None);
+        apply(step).await;
+        assert_eq!(vitals.apply_slowness(group, age), None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -114,6 +114,7 @@ fn needs_a_look(replica: &Arc<Replica>) -> bool {
 fn seems_sick(replica: &Replica) -> bool {
     let vitals = &replica.vitals;
     vitals.blocking(replica.group, vitals.stall_time / 2).is_some()
+        || vitals.apply_slowness(replica.group, vitals.stall_time / 2).is_some()
         || vitals.slowness().is_some()
         || vitals.is_disk_full.load(Relaxed)
 }
@@ -279,7 +280,8 @@ impl LedGroup {
         let followers: BTreeMap<_, _> =
             self.voters(lost).into_iter().filter_map(condition_of).collect();
         let (configs, members) = (self.configs.clone(), self.members.clone());
-        Comparison { configs, members, own, sickness: stall.max(vitals.slowness()), followers }
+        let slowness = vitals.slowness().max(vitals.apply_slowness(*group, vitals.stall_time));
+        Comparison { configs, members, own, sickness: stall.max(slowness), followers }
     }
 
     fn has_broken_link(&self, lost: &BTreeSet<NodeId>, conditions: &Conditions) -> bool {
