@@ -376,8 +376,7 @@ impl Group {
     /// it, or it hears from the leader. A loss is noticed within the longest election timeout,
     /// unless this node is slow.
     pub fn hears_majority(&self) -> bool {
-        // A message counts after up to two syncs, and the next one a sync later.
-        let delay = 3 * self.replica.vitals.slowness().unwrap_or_default();
+        let delay = self.replica.vitals.answer_delay();
         self.replica.hears_majority(self.replica.options.lease() * 2 + delay)
     }
 

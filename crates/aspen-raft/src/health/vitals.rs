@@ -158,6 +158,12 @@ impl Vitals {
         self.disk_slowness().max(self.starvation())
     }
 
+    /// Returns how much longer a peer takes to answer if it is as slow as this node. A message
+    /// counts after up to two syncs, and the next one a sync later.
+    pub(crate) fn answer_delay(&self) -> Duration {
+        3 * self.slowness().unwrap_or_default()
+    }
+
     /// Returns how long a group's applies take, if slow ones have followed each other for `age`.
     /// A write may wait for all of them, although none has stalled.
     pub(crate) fn apply_slowness(&self, group: GroupId, age: Duration) -> Option<Duration> {

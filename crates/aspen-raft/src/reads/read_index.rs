@@ -50,21 +50,23 @@ pub(crate) async fn local_index(
 }
 
 /// Waits for openraft's heartbeats, for one lease or, while a quorum answers earlier ones, for two.
-/// They are sent one at a time, so this can take two round trips.
+/// They are sent one at a time, so this can take two round trips. Answers also wait for the
+/// followers' syncs, so a slow node waits longer.
 async fn index_from_heartbeats(
     replica: &Replica,
 ) -> Result<u64, RaftError<TypeConfig, LinearizableReadError<TypeConfig>>> {
     let last_acked = || replica.with_metrics(|metrics| metrics.last_quorum_acked.map(|at| *at));
-    let acked_before = last_acked();
+    let (acked_before, delay) = (last_acked(), replica.vitals.answer_delay());
     // An age of zero selects ReadIndex. The second request sends the heartbeat for both.
     let patient = LinearizerOption::new(Some(Duration::ZERO), false);
-    let patient = patient.with_wait_timeout(2 * replica.options.lease());
+    let patient = patient.with_wait_timeout(2 * replica.options.lease() + delay);
     let mut patient = pin!(replica.raft.get_read_linearizer(patient));
     let linearizer = tokio::select! {
         biased;
         result = &mut patient => result,
         result = replica.raft.get_read_linearizer(ReadPolicy::ReadIndex) => {
-            if result.is_err() && last_acked() > acked_before { patient.await } else { result }
+            let has_hope = last_acked() > acked_before || !delay.is_zero();
+            if result.is_err() && has_hope { patient.await } else { result }
         }
     };
     Ok(linearizer?.read_log_id().index())
@@ -128,7 +130,8 @@ async fn question(replica: &Replica, lease: bool) -> Result<PeerRequest, ReadErr
 }
 
 async fn ask_leader(replica: &Replica, leader: NodeId, lease: bool) -> Result<u64, ReadError> {
-    let timeout = replica.options.read_timeout().min(READ_INDEX_RETRY);
+    let patience = READ_INDEX_RETRY + replica.vitals.answer_delay();
+    let timeout = replica.options.read_timeout().min(patience);
     let call = |request| replica.transport.call(leader, Lane::Consensus, request, timeout);
     let mut answer = call(question(replica, lease).await?).await;
     if let Err(TransportError::Rejected { rejection: PeerRejection::Malformed(_), .. }) = answer {
