@@ -15,7 +15,7 @@ use aspen_core::{
     TransactionId, Validation, WriteError, WriteFailure,
 };
 use aspen_storage::StateMachine;
-use aspen_storage::state::apply::ExtendedProposal;
+use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::mpsc;
@@ -91,7 +91,7 @@ impl Group {
         &self,
         mut proposals: Vec<Proposal>,
     ) -> BoxFuture<'_, Vec<Result<Reply, WriteError>>> {
-        proposals.iter_mut().for_each(|proposal| self.draw_lease(proposal));
+        proposals.iter_mut().for_each(|proposal| self.draw_lease(&mut proposal.command));
         if ttl_clock::is_missing(&self.leases, &proposals) {
             return Box::pin(ttl_clock::start_and_propose(&self.leases, &self.proposer, proposals));
         }
@@ -104,13 +104,16 @@ impl Group {
     /// As [`Group::propose`]; `Unavailable` if the command's capability is not enabled.
     pub async fn propose_extended(
         &self,
-        proposal: ExtendedProposal,
+        mut proposal: ExtendedProposal,
         enabled: &Capabilities,
     ) -> Result<Reply, WriteError> {
         let needed = proposal.command.capability();
         if !enabled.contains(needed) {
             let detail = format!("`{needed}` is not enabled yet; finish the upgrade first");
             return Err(WriteError::not_applied(WriteFailure::Unavailable(detail)));
+        }
+        if let ExtendedCommand::UseLeaseReserve(command) = &mut proposal.command {
+            self.draw_lease(command);
         }
         ttl_clock::start_for(&self.leases, &self.proposer, &proposal.command).await?;
         self.proposer.propose_extended(proposal).await
@@ -450,8 +453,8 @@ impl Group {
     /// Draws a random id for a lease whose client has not chosen one. `apply` must not draw it,
     /// since it has to do the same on every replica. This group is to be its home, which need not
     /// ask another one when it expires.
-    fn draw_lease(&self, proposal: &mut Proposal) {
-        if let Command::GrantLease { lease, .. } = &mut proposal.command
+    fn draw_lease(&self, command: &mut Command) {
+        if let Command::GrantLease { lease, .. } = command
             && *lease == LeaseId::UNCHOSEN
         {
             let homes = self.replica.lease_homes.get().and_then(Weak::upgrade);

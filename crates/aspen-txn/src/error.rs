@@ -143,8 +143,7 @@ impl TransactionError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::CommitUnknown(_) | Self::GaveUp { .. } => false,
-            // It lasts until someone frees space.
-            Self::Commit(error) if matches!(error.failure, WriteFailure::DiskFull(_)) => false,
+            Self::Commit(error) if is_full(&error.failure) => false,
             error => matches!(
                 error.kind(),
                 ErrorKind::Conflict
@@ -253,12 +252,26 @@ pub(crate) fn has_lost_session(error: &WriteError) -> bool {
     matches!(error.failure, WriteFailure::Rejected(SessionExpired | OutsideWindow { .. }))
 }
 
+/// Returns whether a failure lasts until someone makes room.
+fn is_full(failure: &WriteFailure) -> bool {
+    matches!(
+        failure,
+        WriteFailure::DiskFull(_) | WriteFailure::Rejected(Rejection::TooManyLeases { .. })
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use aspen_core::{Moved, ShardId};
 
     use super::*;
     use crate::moved::has_moved;
+
+    #[test]
+    fn a_commit_to_a_full_table_of_leases_is_not_retried() {
+        let full = WriteError::not_applied(Rejection::TooManyLeases { limit: 1 });
+        assert!(!TransactionError::Commit(full.into()).is_retryable());
+    }
 
     #[test]
     fn a_pin_with_a_lost_session_can_be_retried() {

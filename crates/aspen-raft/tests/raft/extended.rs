@@ -1,7 +1,9 @@
 //! Extended commands: gated by their capability, batched with other commands, and applied once.
 
 use aspen_core::capability::Capabilities;
-use aspen_core::{Applied, ClientId, Command, Proposal, Reply, Revision, SessionStamp, WriteError};
+use aspen_core::{
+    Applied, ClientId, Command, LeaseId, Proposal, Reply, Revision, SessionStamp, WriteError,
+};
 use aspen_raft::Group;
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{join, join_all};
@@ -25,6 +27,17 @@ async fn a_command_is_not_proposed_before_its_capability_is_enabled() {
     let error = group.propose_extended(proposal, &Capabilities::default()).await.unwrap_err();
     assert!(error.to_string().contains("`extended-commands` is not enabled"), "{error}");
     assert_eq!((error.applied, cluster.end(1)), (Applied::No, end));
+}
+
+#[tokio::test]
+async fn a_grant_from_the_reserve_gets_a_drawn_id() {
+    let cluster = Cluster::new(1, patient()).await;
+    cluster.put("k", "v").await;
+    let grant = Command::GrantLease { lease: LeaseId::UNCHOSEN, ttl_ms: 60_000 };
+    let proposal =
+        ExtendedProposal { session: None, command: ExtendedCommand::UseLeaseReserve(grant) };
+    let reply = cluster.group(1).propose_extended(proposal, &Capabilities::supported()).await;
+    assert!(matches!(reply, Ok(Reply::LeaseGranted { .. })), "{reply:?}");
 }
 
 /// On one thread, all of the proposals wait for the same entry.

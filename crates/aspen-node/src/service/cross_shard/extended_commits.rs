@@ -3,7 +3,7 @@
 use aspen_core::capability::{Capabilities, Capability};
 use aspen_core::{
     Command, CommitStep, InvalidRequest, LEASE_COUNT_MAX, Operation, Proposal, RANGE_LOCKS_MAX,
-    Reply, WriteError,
+    Reply, WriteError, runtime,
 };
 use aspen_layers::coordination::is_queue_claim;
 use aspen_raft::Group;
@@ -18,7 +18,8 @@ pub(crate) async fn propose(
     group: &Group,
     proposals: Vec<Proposal>,
 ) -> Vec<Result<Reply, WriteError>> {
-    let is_crowded = group.lease_count().is_some_and(|leases| leases > LEASE_COUNT_MAX / 2);
+    let crowd = runtime::limit("LEASE_COUNT_MAX", LEASE_COUNT_MAX, 0) / 2;
+    let is_crowded = group.lease_count().is_some_and(|leases| leases > crowd);
     if !is_crowded && !proposals.iter().any(|it| matches!(it.command, Command::Commit(_))) {
         return group.propose(proposals).await;
     }
