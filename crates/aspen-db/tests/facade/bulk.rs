@@ -119,7 +119,9 @@ async fn an_update_keeps_what_another_version_has_written() -> Result<()> {
     let db = Aspen::memory().await?;
     let carts = db.collection::<Cart>("carts").await?;
     let lines = json!([{"count": 1, "a/b": 1}, {"count": 2, "size": 2}]);
-    let stored = json!({"name": "old", "remark": "old", "states": ["Late"], "lines": lines, "coupon": {"off": 5}});
+    let stored = json!({
+        "name": "old", "remark": "old", "states": ["Late"], "lines": lines, "coupon": {"off": 5},
+    });
     let id = db.transact(async |tx| Ok(carts.raw().add(tx.raw(), &stored).await?)).await?;
     carts
         .update(&id, |cart| (cart.title, cart.note, cart.lines[0].count) = ("new".into(), None, 7))

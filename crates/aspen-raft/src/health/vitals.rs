@@ -164,14 +164,14 @@ impl Vitals {
         3 * self.slowness().unwrap_or_default()
     }
 
-    /// Returns how long a group's applies take, if slow ones have followed each other for `age`.
-    /// A write may wait for all of them, although none has stalled.
+    /// Returns how long a group's running apply has taken, if slow ones have followed each other
+    /// for `age` and it is slower still. A write may wait for all of them, although none has
+    /// stalled. A backlog that is applied at an even pace does not count.
     pub(crate) fn apply_slowness(&self, group: GroupId, age: Duration) -> Option<Duration> {
         let (timings, now) = (self.timings.lock(), runtime::now());
-        let running = timings.pending.get(&(Io::Apply, group));
-        let began = running.and_then(|queue| queue.began.values().next().copied()).unwrap_or(now);
+        let began = *timings.pending.get(&(Io::Apply, group))?.began.values().next()?;
         let streak = timings.slow_applies.get(&group).filter(|streak| streak.reaches(began))?;
-        (now >= streak.since + age).then(|| streak.took.max(now - began))
+        Some(now - began).filter(|took| now >= streak.since + age && *took >= streak.took + SLOW)
     }
 
     fn disk_slowness(&self) -> Option<Duration> {
@@ -317,20 +317,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn applies_that_are_slow_add_up_until_there_is_a_gap() {
+    async fn applies_that_get_slower_add_up_until_there_is_a_gap() {
         let (vitals, group) = (Vitals::new(&RaftOptions::default()), GroupId::ETCD);
         let (age, step) = (vitals.stall_time, vitals.stall_time / 2);
-        let apply = |took| vitals.time(Io::Apply, group, runtime::sleep(took));
-        apply(step).await;
-        apply(Duration::ZERO).await;
-        assert_eq!(vitals.apply_slowness(group, age), None);
-        apply(step).await;
-        assert!(vitals.apply_slowness(group, age) >= Some(step));
-        assert_eq!(vitals.apply_slowness(GroupId::META, age), None);
-        runtime::sleep(SLOW).await;
-        assert_eq!(vitals.apply_slowness(group, age), None);
-        apply(step).await;
-        assert_eq!(vitals.apply_slowness(group, age), None);
+        for (gap, expected) in [(Duration::ZERO, true), (SLOW, false)] {
+            for took in [step, Duration::ZERO, step] {
+                vitals.time(Io::Apply, group, runtime::sleep(took)).await;
+            }
+            runtime::sleep(gap).await;
+            let running = vitals.begin(Io::Apply, group);
+            runtime::sleep(step).await;
+            assert_eq!(vitals.apply_slowness(group, age), None);
+            runtime::sleep(2 * SLOW).await;
+            assert_eq!(vitals.apply_slowness(group, age).is_some(), expected);
+            assert_eq!(vitals.apply_slowness(GroupId::META, age), None);
+            running.complete();
+        }
     }
 
     #[tokio::test(start_paused = true)]
