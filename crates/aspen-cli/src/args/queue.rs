@@ -22,6 +22,9 @@ pub(crate) enum QueueCommand {
         /// Print the messages that wait for a delay or backoff instead.
         #[arg(long, conflicts_with = "dead")]
         delayed: bool,
+        /// Also print why a dead letter failed, or the reference that `cancel` takes.
+        #[arg(long)]
+        details: bool,
         /// Maximum number of messages.
         #[arg(long, default_value_t = 10)]
         #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -64,7 +67,7 @@ pub(crate) enum QueueCommand {
     Cancel {
         /// The queue name.
         name: OsString,
-        /// The ids or references, as printed by `send` and `peek`.
+        /// The ids or references, as printed by `send` and `peek --details`.
         #[arg(required = true)]
         messages: Vec<MessageRef>,
     },

@@ -30,8 +30,8 @@ pub(super) async fn run<S: KeyValueStore + Watch + Leases + 'static>(
     let open = |name: OsString| coordinator.queue(name.as_bytes(), QueueOptions::default());
     match command {
         QueueCommand::List => list(&coordinator, output).await,
-        QueueCommand::Peek { name, dead, delayed, limit } => {
-            peek(&open(name)?, dead, delayed, limit, output).await
+        QueueCommand::Peek { name, dead, delayed, details, limit } => {
+            peek(&open(name)?, dead, delayed, details, limit, output).await
         }
         QueueCommand::Send { name, body, delay } => {
             let body = if body == "-" {
@@ -120,13 +120,16 @@ async fn peek(
     queue: &Queue,
     dead: bool,
     delayed: bool,
+    details: bool,
     limit: u32,
     output: &mut Output,
 ) -> Result<(), CliError> {
+    let columns = 3 + usize::from(details);
     let row = |id: Option<MessageId>, detail: Cell, body: &Value, last: Option<String>| {
         let id = Cell::json(id.map(|id| id.revision().get()));
         let last = last.map_or(Cell::json(()), |text| Cell::Name(text.into_bytes()));
-        vec![id, detail, Cell::Bytes(body.as_bytes().into()), last]
+        let cells = [id, detail, Cell::Bytes(body.as_bytes().into()), last];
+        Vec::from_iter(cells.into_iter().take(columns))
     };
     let waiting = |message: &WaitingMessage, detail| {
         row(message.id, detail, &message.body, Some(message.reference.to_string()))
@@ -147,7 +150,7 @@ async fn peek(
         (["age_s", "reference"], rows.collect())
     };
     let has_more = rows.len() > limit as usize;
-    output.rows(&["id", detail, "body", last], rows.into_iter().take(limit as usize))?;
+    output.rows(&["id", detail, "body", last][..columns], rows.into_iter().take(limit as usize))?;
     if has_more {
         output.remark("there are more messages; use a larger --limit");
     }

@@ -34,8 +34,8 @@ pub(super) async fn examine(client: &Client) -> Option<Finding> {
         let others = found.split_off(QUEUES_NAMED_MAX).len();
         found.push(format!("and some in {others} more"));
     }
-    let action = "`aspen queue peek NAME --dead` shows why they failed; then use `aspen queue \
-                  retry` or `aspen queue discard`";
+    let action = "`aspen queue peek NAME --dead --details` shows why they failed; then use \
+                  `aspen queue retry` or `aspen queue discard`";
     let problem = format!("queues have dead letters: {}", found.join(", "));
     (!found.is_empty()).then(|| Note.of("dead_letters", problem, action))
 }

@@ -67,8 +67,12 @@ async fn dead_letters_are_shown_and_retried() {
     let options = QueueOptions { attempts_max: 1, ..QueueOptions::default() };
     let jobs = Coordinator::new(shell.store.clone()).queue("jobs", options).unwrap();
     while let Some(message) = jobs.try_dequeue().await.unwrap() {
-        message.give_back().await.unwrap();
+        message.with_reason("no").give_back().await.unwrap();
     }
+    assert_eq!(
+        shell.column("queue peek jobs --dead --details", "reason").await,
+        json!(["no", "no"])
+    );
     assert_eq!(shell.column("queue list", "dead").await, json!([2, 0]));
     let ids = shell.column("queue peek jobs --dead", "id").await;
     assert_eq!(shell.ok(&format!("queue retry jobs {}", ids[1])).await, "1 retried\n");
@@ -82,6 +86,10 @@ async fn dead_letters_are_shown_and_retried() {
     jobs.try_dequeue().await.unwrap().unwrap().give_back().await.unwrap();
     assert!(jobs.try_dequeue().await.unwrap().is_none());
     assert_eq!(shell.ok(&format!("queue discard jobs {}", ids[1])).await, "1 discarded\n");
+    let delayed = shell.column("queue peek jobs --delayed --details", "reference").await;
+    let cancel = format!("queue cancel jobs {}", delayed[0].as_str().unwrap());
+    assert_eq!(shell.ok(&cancel).await, "1 cancelled\n");
+    assert_eq!(shell.run(&cancel).await.unwrap_err().status().code(), 3);
 }
 
 #[tokio::test]
