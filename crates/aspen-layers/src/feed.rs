@@ -211,7 +211,10 @@ impl<T> Feed<T> {
         if !self.waiting.is_empty() {
             return self.gather().await.map(drop);
         }
-        while self.waiting.is_empty() {
+        // During a copy, most changes are dropped. Delivering the others in small batches would
+        // leave a slow consumer behind the watch.
+        let is_collecting = |feed: &Self| feed.copy.as_ref().is_some_and(|copy| !copy.has_turn());
+        while self.waiting.is_empty() || is_collecting(self) && !self.is_full() {
             let wait = match &mut self.copy {
                 Some(copy) if copy.has_turn() => {
                     self.copy_page().await?;
@@ -239,20 +242,20 @@ impl<T> Feed<T> {
 
     /// Takes the updates that have arrived, until a batch is full. Returns whether those were all.
     async fn gather(&mut self) -> Result<bool, FeedError> {
-        let mut changes: usize = self.waiting.iter().map(|part| part.batch.changes.len()).sum();
-        let mut bytes: usize = self.waiting.iter().map(|part| part.bytes).sum();
         for _ in 0..FEED_BATCH_CHANGES_MAX {
-            if changes >= FEED_BATCH_CHANGES_MAX || bytes >= FEED_BATCH_BYTES_MAX {
+            if self.is_full() {
                 break;
             }
             let Some(update) = poll_immediate(self.updates.next()).await else { return Ok(true) };
-            let known = self.waiting.len();
             self.note(Some(update?))?;
-            if let Some(part) = self.waiting.get(known) {
-                (changes, bytes) = (changes + part.batch.changes.len(), bytes + part.bytes);
-            }
         }
         Ok(false)
+    }
+
+    fn is_full(&self) -> bool {
+        let changes: usize = self.waiting.iter().map(|part| part.batch.changes.len()).sum();
+        let bytes: usize = self.waiting.iter().map(|part| part.bytes).sum();
+        changes >= FEED_BATCH_CHANGES_MAX || bytes >= FEED_BATCH_BYTES_MAX
     }
 
     /// Follows the watch's position, and keeps the changes of an update.
@@ -365,7 +368,9 @@ mod tests {
         for _ in 0..10 {
             feed.next().await.unwrap();
             runtime::sleep(Duration::from_secs(3)).await;
-            set(0).await.unwrap();
+            for n in std::iter::once(0).chain([9_999; 600]) {
+                set(n).await.unwrap();
+            }
         }
         assert!(!feed.position().is_copying());
     }

@@ -49,7 +49,7 @@ def test_slips_in_a_bulk_change_are_refused(db):
     for where, problem in [('prize != "a"', "no field `prize`"), (None, "must not be None")]:
         with pytest.raises(aspen_db.InvalidError, match=problem):
             items.delete_where(where)
-    with pytest.raises(TypeError, match="either modify"):
+    with pytest.raises(TypeError, match="in place"):
         items.rewrite(lambda item: item.pop("old"))
     assert items.get("a") == Item("a", 1)
 
@@ -78,6 +78,17 @@ def test_a_patch_replaces_the_former_name_of_its_field(db):
     db.collection("notes").put("a", {"name": "old", "tag": 1})
     assert db.collection("notes", model=Note).patch("a", {"title": "new"}).title == "new"
     assert db.collection("notes").get("a") == {"title": "new", "tag": 1}
+
+    class Book(BaseModel):
+        note: Note
+        sizes: list[float]
+
+    db.collection("books").put("a", {"note": {"name": "old"}, "sizes": [2**53 + 1], "tag": 1})
+    books = db.collection("books", model=Book)
+    books.patch("a", {"note": {"title": "new"}})
+    books.patch("a", [{"op": "add", "path": "/sizes/-", "value": "2"}])
+    expected = {"note": {"title": "new"}, "sizes": [2**53 + 1, 2], "tag": 1}
+    assert db.collection("books").get("a") == expected
 
 
 def test_a_filter_finds_what_was_stored_under_an_attribute_name(db):

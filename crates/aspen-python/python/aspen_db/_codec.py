@@ -17,7 +17,7 @@ from aspen_db._patches import Renaming
 from aspen_db._scope import warn
 from aspen_db._translation import Translation
 from aspen_db._types import Document, Id, Page, T
-from aspen_db.errors import InvalidError
+from aspen_db.errors import Error, InvalidError
 
 
 class TableCodec(Generic[T]):
@@ -175,7 +175,21 @@ class DocumentCodec(Generic[T]):
         fields = _native.Collection.patched(stored, patch)
         if not isinstance(fields, dict):
             raise InvalidError("the patched document is not a JSON object")
-        return self._revised(stored, self._without_former_names(stored, fields))
+        revised = self._revised(stored, fields)
+        before = self._read(stored, stored.id) if self.model else None
+        if before is None or same(before, stored):
+            return revised
+        # The model may read a former name in place of a patched field.
+        try:
+            meant = self._revised(stored, _native.Collection.patched(before, patch))
+        except Error:
+            return revised
+        wanted = self._read(meant, stored.id)
+        if self._reads_as(revised, stored.id, wanted, wanted):
+            return revised
+        return Document(
+            self._keeping_unknown(Document(fields, stored.id), before, meant), stored.id
+        )
 
     def _without_former_names(self, stored: Document, fields: dict[str, Any]) -> dict[str, Any]:
         """Drop the stored fields that the model would read in place of a changed one."""
@@ -195,14 +209,12 @@ class DocumentCodec(Generic[T]):
     def rewritten(self, stored: Document, function: Callable[[Document], Any]) -> Document | None:
         """Let `function` change the stored JSON. Return None if it has not."""
         copy = Document(deepcopy(dict(stored)), stored.id)
-        result = function(copy)
-        fields = copy if result is None else result
-        # `lambda document: document.pop(name)` must not store what it has removed.
-        if not isinstance(fields, dict) or (fields is not copy and not same(copy, stored)):
-            raise TypeError("`function` must either modify the dict in place or return a new one")
-        if same(fields, stored):
+        # A result is refused, so that `lambda document: document.pop(name)` stores no part.
+        if function(copy) is not None:
+            raise TypeError("`function` must modify the dict in place, and return None")
+        if same(copy, stored):
             return None
-        return self._revised(stored, self._without_former_names(stored, fields))
+        return self._revised(stored, self._without_former_names(stored, copy))
 
     def _revised(self, stored: Document, value: Any) -> Document:
         return Document(self.encode(value, stored.id, str, stored)[1], stored.id)

@@ -54,5 +54,11 @@ def converted(given: Any, stored: Any, meant: Any) -> Any:
             for name, value in given.items()
         }
     if isinstance(given, list) and isinstance(meant, list) and len(given) == len(meant):
-        return [converted(item, ABSENT, other) for item, other in zip(given, meant, strict=True)]
+        items = stored if isinstance(stored, list) else []
+        known = set(map(repr, items))
+        in_place = items if len(items) == len(given) else [ABSENT] * len(given)
+        return [
+            item if repr(item) in known else converted(item, earlier, other)
+            for item, earlier, other in zip(given, in_place, meant, strict=True)
+        ]
     return meant

@@ -215,13 +215,13 @@ class Collection(_Documents[D]):
 
     def rewrite(
         self,
-        function: Callable[[Document], dict[str, Any] | None],
+        function: Callable[[Document], None],
         where: Where = None,
         *,
         name: str | None = None,
         progress: Callable[[Progress], object] | None = None,
     ) -> Progress:
-        """Let `function` modify the stored dict of each matching document, or return a new one.
+        """Let `function` modify the stored dict of each matching document in place.
 
         The result must fit the model. It runs in short transactions, and calls `progress` after
         each. A document that matches all along is changed exactly once, although `function` may

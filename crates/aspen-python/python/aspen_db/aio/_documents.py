@@ -191,7 +191,7 @@ class Collection(_Documents[D]):
 
     async def rewrite(
         self,
-        function: Callable[[Document], dict[str, Any] | None],
+        function: Callable[[Document], None],
         where: Where = None,
         *,
         name: str | None = None,
