@@ -21,7 +21,7 @@ fn groups_that_lose_a_member_a_heartbeat_apart_hand_over_together() {
 
 #[test]
 fn slow_filling_hung_and_slow_disks_and_a_pause_hold_up_nobody() {
-    passes("liveness", [685_434_773, 710_000_005, 685_434_702, 2_692_325_512, 700_000_067]);
+    passes("liveness", [685_434_773, 710_000_005, 685_434_945, 2_692_325_512, 700_000_067]);
 }
 
 #[test]

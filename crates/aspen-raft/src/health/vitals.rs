@@ -41,6 +41,7 @@ struct Streak {
     since: Instant,
     latest: Instant,
     took: Duration,
+    first_took: Duration,
 }
 
 /// The timings of one node.
@@ -164,14 +165,16 @@ impl Vitals {
         3 * self.slowness().unwrap_or_default()
     }
 
-    /// Returns how long a group's running apply has taken, if slow ones have followed each other
-    /// for `age` and it is slower still. A write may wait for all of them, although none has
-    /// stalled. A backlog that is applied at an even pace does not count.
+    /// Returns how long a group's applies take, if slow ones have followed each other for `age` and
+    /// have got slower. A write may wait for all of them, although none has stalled. A backlog that
+    /// is applied at an even pace does not count.
     pub(crate) fn apply_slowness(&self, group: GroupId, age: Duration) -> Option<Duration> {
         let (timings, now) = (self.timings.lock(), runtime::now());
-        let began = *timings.pending.get(&(Io::Apply, group))?.began.values().next()?;
+        let running = timings.pending.get(&(Io::Apply, group));
+        let began = running.and_then(|queue| queue.began.values().next().copied()).unwrap_or(now);
         let streak = timings.slow_applies.get(&group).filter(|streak| streak.reaches(began))?;
-        Some(now - began).filter(|took| now >= streak.since + age && *took >= streak.took + SLOW)
+        let took = streak.took.max(now - began);
+        (now >= streak.since + age && took >= streak.first_took + SLOW).then_some(took)
     }
 
     fn disk_slowness(&self) -> Option<Duration> {
@@ -259,7 +262,8 @@ impl Timings {
 impl Streak {
     fn extend(streak: Option<Self>, took: Duration, now: Instant) -> Option<Self> {
         let since = streak.map_or(now - took, |streak| streak.since);
-        (took >= SLOW).then_some(Self { since, latest: now, took })
+        let first_took = streak.map_or(took, |streak| streak.first_took);
+        (took >= SLOW).then_some(Self { since, latest: now, took, first_took })
     }
 
     /// Returns whether an operation that began then follows the series without a gap.
