@@ -77,7 +77,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     match arguments.workload {
         Task::Probe => probe::probe(&options.endpoints, &keys).await?,
         Task::Load => {
-            let clients = connections::open(&options.endpoints, load::WRITERS).await?;
+            let clients = connections::open(options, &options.endpoints, load::WRITERS).await?;
             let clients: Vec<_> = clients.iter().map(|client| client.kv_client()).collect();
             load::load(&clients, &keys).await?;
         }
@@ -87,7 +87,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             } else {
                 &options.endpoints
             };
-            let clients = connections::open(endpoints, options.clients).await?;
+            let clients = connections::open(options, endpoints, options.clients).await?;
             let mut idle = Vec::new();
             for (index, client) in clients.iter().cycle().take(arguments.idle_watches).enumerate() {
                 let prefix = Some(etcd_client::WatchOptions::new().with_prefix());

@@ -12,6 +12,10 @@ pub struct Options {
     /// How many requests are under way at any time.
     #[arg(long, default_value_t = 1)]
     pub clients: usize,
+    /// The most connections that the clients share. One connection's framing is a bottleneck for
+    /// hundreds of clients, and a connection for each costs more than it brings.
+    #[arg(long, default_value_t = 12)]
+    pub connections: usize,
     /// How many members there are; only copied into the output.
     #[arg(long, default_value_t = 1)]
     pub nodes: u64,
@@ -33,6 +37,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// Returns how many connections this many clients share.
+    pub fn connections_for(&self, clients: usize) -> usize {
+        clients.min(self.connections).max(1)
+    }
+
     /// Returns the keys, picked by `default` unless a distribution was given.
     pub fn keys(&self, default: Distribution) -> Keys {
         Keys::new(self.keys, self.value_bytes, self.distribution.unwrap_or(default))

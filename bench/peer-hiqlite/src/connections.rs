@@ -1,11 +1,10 @@
 //! Connections to the leader.
 
 use crate::node::SECRET;
+use crate::options::Options;
 use hiqlite::{Client, Error};
 use std::time::Duration;
 
-/// At most this many connections, as in the etcd driver. Each carries concurrent requests.
-const CONNECTIONS_MAX: usize = 12;
 /// The pause between the attempts of a probe.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -17,15 +16,13 @@ pub async fn connect(endpoints: &[String]) -> Result<Client, Error> {
 }
 
 /// Returns one client per closed loop; loops share connections.
-pub async fn open(
-    endpoints: &[String],
-    clients: usize,
-) -> Result<impl Iterator<Item = Client> + use<>, Error> {
+pub async fn open(options: &Options) -> Result<impl Iterator<Item = Client> + use<>, Error> {
+    let Options { endpoints, clients, .. } = options;
     let mut connections = Vec::new();
-    for _ in 0..clients.clamp(1, CONNECTIONS_MAX) {
+    for _ in 0..options.connections_for(*clients) {
         connections.push(connect(endpoints).await?);
     }
-    Ok(connections.into_iter().cycle().take(clients))
+    Ok(connections.into_iter().cycle().take(*clients))
 }
 
 /// Waits until the cluster is complete. The caller limits the time.

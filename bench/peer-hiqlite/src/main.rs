@@ -58,7 +58,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let Arguments { options, workload } = Arguments::parse();
     let keys = options.keys(Distribution::Uniform);
-    let open = async || connections::open(&options.endpoints, options.clients).await;
+    let open = async || connections::open(&options).await;
     let (name, measured) = match workload {
         Task::Probe => return Ok(connections::probe(&options.endpoints).await?),
         Task::Load => return Ok(workload::load(&options.endpoints, &keys).await?),

@@ -1,4 +1,4 @@
-//! The options that shape the clients of a row: their processes, keys and warm-up.
+//! The options that shape the clients of a row: their processes, connections, keys and warm-up.
 
 use super::workload::{Distribution, Measurement, Workload};
 use crate::failure::{Failure, Outcome};
@@ -11,6 +11,10 @@ pub(super) struct ClientOptions {
     /// driver has only one process.
     #[arg(long, conflicts_with = "peer", value_parser = clap::value_parser!(u32).range(1..=256))]
     processes: Option<u32>,
+    /// Spread each process's clients over this many connections (default: 1 for Aspen, and up to 12
+    /// for a peer).
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=256))]
+    connections: Option<u32>,
     /// How clients pick keys (default: zipfian for the YCSB workloads, otherwise uniform).
     #[arg(long, value_enum)]
     distribution: Option<Distribution>,
@@ -20,12 +24,14 @@ pub(super) struct ClientOptions {
 }
 
 impl ClientOptions {
-    pub(super) const NONE: Self = Self { processes: None, distribution: None, warm_up: None };
+    pub(super) const NONE: Self =
+        Self { processes: None, connections: None, distribution: None, warm_up: None };
 
     /// Returns the flags for `aspen bench` or a peer's driver.
     pub(super) fn flags(self) -> Vec<String> {
         let flags = [
             self.processes.map(|count| format!("--processes={count}")),
+            self.connections.map(|count| format!("--connections={count}")),
             self.distribution.map(|distribution| format!("--distribution={distribution}")),
             self.warm_up.map(|seconds| format!("--warm-up={seconds}")),
         ];
@@ -61,8 +67,8 @@ impl ClientOptions {
         };
         if !has_clients && !self.flags().is_empty() {
             return Err(Failure::new(
-                "--processes, --distribution and --warm-up do not apply to `restart`, \
-                 `index-vs-scan`, `catch-up` or `transfer`",
+                "--processes, --connections, --distribution and --warm-up do not apply to \
+                 `restart`, `index-vs-scan`, `catch-up` or `transfer`",
             ));
         }
         if !picks_keys && self.distribution.is_some() {
@@ -78,6 +84,7 @@ mod tests {
 
     const ALL: ClientOptions = ClientOptions {
         processes: Some(8),
+        connections: Some(2),
         distribution: Some(Distribution::Zipfian),
         warm_up: Some(0),
     };
@@ -85,7 +92,8 @@ mod tests {
     #[test]
     fn only_options_that_were_given_are_passed_on() {
         assert!(ClientOptions::NONE.flags().is_empty());
-        assert_eq!(ALL.flags(), ["--processes=8", "--distribution=zipfian", "--warm-up=0"]);
+        let flags = ["--processes=8", "--connections=2", "--distribution=zipfian", "--warm-up=0"];
+        assert_eq!(ALL.flags(), flags);
     }
 
     #[test]

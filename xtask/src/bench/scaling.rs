@@ -20,8 +20,10 @@ const WORKLOADS: [Workload; 3] = [Workload::Put, Workload::TxnTransfer, Workload
 const SMALL_NODES: u64 = 3;
 const LARGE_NODES: u64 = 12;
 
-/// There is one driver for every three nodes.
-const CLIENTS_PER_DRIVER: u64 = 192;
+/// Each driver connects to all nodes of its cluster. With as many drivers in every cluster, a
+/// connection carries as many requests in the control as in the large one.
+const DRIVERS_PER_CLUSTER: u64 = 4;
+const CLIENTS_PER_NODE: u64 = 64;
 const WARM_UP_SECONDS: u64 = 5;
 
 /// The share of the machine that 12 nodes get. The rest is for the drivers.
@@ -144,11 +146,11 @@ impl Scaling<'_> {
     fn drive(&self, clusters: &[Subject<'_>], workload: Workload) -> Outcome<Throughput> {
         let pids: Vec<u32> = clusters.iter().flat_map(Subject::pids).collect();
         let (before, workload) = (self.settle(clusters, &pids)?, workload.to_string());
-        let drive =
-            |cluster: &Subject<'_>| Row::parse(&cluster.drive(&workload, CLIENTS_PER_DRIVER)?);
+        let clients = (pids.len() / clusters.len()) as u64 * CLIENTS_PER_NODE / DRIVERS_PER_CLUSTER;
+        let drive = |cluster: &Subject<'_>| Row::parse(&cluster.drive(&workload, clients)?);
         self.limit(Some(self.cores_per_node))?;
         let rows: Outcome<Vec<Row>> = std::thread::scope(|scope| {
-            let targets = clusters.iter().cycle().take(pids.len() / SMALL_NODES as usize);
+            let targets = clusters.iter().cycle().take(clusters.len() * DRIVERS_PER_CLUSTER as usize);
             let drivers: Vec<_> =
                 targets.map(|cluster| scope.spawn(move || drive(cluster))).collect();
             let panicked = |_| Err(Failure::new("a driver's thread panicked"));
