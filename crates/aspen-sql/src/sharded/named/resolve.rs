@@ -1,4 +1,8 @@
 //! Finds the tables and columns of a query, by compiling it until no name is missing.
+//!
+//! A table without a list of fields takes its columns from its first rows. An unknown name starts a
+//! search of the table, for up to half of the timeout. `SELECT *` runs a second time if the rows
+//! that it read have more fields, and searches the whole table if its result has several pages.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,4 +1,9 @@
 //! Warnings about results that are valid in SQLite, but probably not what the author meant.
+//!
+//! The check for mixed types covers a column that is compared directly with a literal, a parameter,
+//! another column or simple arithmetic, also after one renaming with `AS`. Of a list or range, it
+//! checks the first value. With an index, it samples the entries of the other type. It does not
+//! follow other expressions, nor cover `NATURAL JOIN`, `ORDER BY`, `min` or `max`.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
