@@ -2,6 +2,22 @@
 //!
 //! As in TigerBeetle's simulator, ordinary faults come first, and then only a majority of each
 //! group is healed. A check after the repair of all nodes would miss a sick node that blocks them.
+//!
+//! Probes write, read and hold leases of 1 or 2 s on every shard, across shards, and through every
+//! healthy etcd gateway. Each request must succeed within `election_ms_max` plus 2 s. Each split
+//! vote adds `election_ms_max`, and a failover during a cross-shard request adds `lock_ms`. Three
+//! in four requests must take less than 500 ms. A slow node must give up the lead and not get it
+//! back. At most one node is partly connected. The safety checks run too.
+//!
+//! The seed draws one of the trials in `trial.rs`. These have other bounds:
+//!
+//! * After ordinary faults, new clients start after `append_timeout_ms` plus `election_ms_max`.
+//! * If the sick node leads only the meta group, no request may take more than 500 ms.
+//! * If all disks are equally slow, requests have 30 s, and no group may hold an election.
+//! * If a shard has lost its majority, contended transactions on two others must commit in 1.9 s.
+//! * If all disks fill up, deletes after a restart must make room for puts, and no disk may run
+//!   out.
+//! * If all reads fail for 2 s, no state may count as damaged.
 
 mod overload;
 mod own_disks;

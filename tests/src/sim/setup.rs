@@ -1,4 +1,13 @@
 //! What a run is made of, drawn from its seed.
+//!
+//! * One run in four starts with two to four shards, and one in three resizes repeatedly, to
+//!   between 1 and 6 shards. Workloads that need a store-wide revision always have one shard, and
+//!   those of cross-shard transactions start with several.
+//! * In half of the seeds, limits that a run would never reach are tiny (`runtime::limit`). Limits
+//!   that only refuse a request, such as `LEASE_COUNT_MAX`, and the quotas of scoped tickets keep
+//!   their values; unit tests reach those.
+//! * In half of the cross-shard seeds, one client's wall clock jumps by up to an hour.
+//! * Simulated nodes are never short of CPU time, so a third of the seeds force pacing per node.
 
 use aspen_client::ClientOptions;
 use aspen_core::runtime::sim::{buggify_at, buggify_everywhere};

@@ -1,4 +1,8 @@
 //! Open-loop clients that offer ten times the writes that the cluster can serve.
+//!
+//! A client first takes the load for a burst, and queues writes for up to their timeout. After two
+//! timeouts, no more writes may wait than can be served in time, and nine in ten failures must be
+//! `Overloaded` within 100 ms.
 
 use std::sync::Arc;
 use std::time::Duration;
