@@ -11,7 +11,7 @@ use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 use self::clashes::NameClashes;
 use super::documents::{CompleteIndex, StoredDocuments};
 use super::entries::{key_from_sql, key_to_sql};
-use super::json::{field_names, fields, to_sql};
+use super::json::{JsonField, field_names, fields, to_sql};
 use crate::Namespace;
 use crate::models::field_list::{FieldList, integer_id, is_column_name};
 use crate::table::TableKeys;
@@ -179,13 +179,14 @@ impl LayerTable {
             ColumnSource::Field => SqlValue::Null,
         };
         let mut row: Vec<_> = self.columns.iter().map(without_field).collect();
-        let mut lowercase = String::new();
-        for (name, field) in &fields {
-            lowercase.clone_from(name);
-            lowercase.make_ascii_lowercase();
-            let value = to_sql(field.get());
-            let Some(&position) = self.positions.get(&lowercase) else {
-                unlisted.extend(is_column_name(name).then(|| (name.clone(), value)));
+        for JsonField { name, json } in &fields {
+            let value = to_sql(json);
+            let position = match name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+                true => self.positions.get(&name.to_ascii_lowercase()),
+                false => self.positions.get(&**name),
+            };
+            let Some(&position) = position else {
+                unlisted.extend(is_column_name(name).then(|| (name.to_string(), value)));
                 continue;
             };
             let (column, _) = &self.columns[position];
@@ -199,12 +200,12 @@ impl LayerTable {
                 self.clashes.note(position, name);
                 // A scan must agree with an index, which has only the exact name.
                 let is_indexed = self.indexes.iter().any(|index| index.columns.contains(&position));
-                if !is_indexed && !fields.contains_key(column) {
+                if !is_indexed && fields.binary_search_by(|it| (*it.name).cmp(column)).is_err() {
                     row[position] = value;
                 }
             }
         }
-        self.note_missing_id(fields.keys());
+        self.note_missing_id(&fields);
         Ok(row)
     }
 
@@ -299,8 +300,8 @@ impl RowSource {
                 let (row_id, json) = self.decode(&entry, read)?;
                 field_names(&json).for_each(|name| list.add(&name));
                 let fields = fields(&json).unwrap_or_default();
-                for (_, field) in fields.iter().filter(|(name, _)| name.eq_ignore_ascii_case(id)) {
-                    let field = to_sql(field.get());
+                for field in fields.iter().filter(|it| it.name.eq_ignore_ascii_case(id)) {
+                    let field = to_sql(field.json);
                     list.has_numeric_id |=
                         matches!(field, SqlValue::Integer(_) | SqlValue::Real(_));
                     list.differs_from_id |= field != row_id;

@@ -9,7 +9,7 @@ use aspen_core::SqlError;
 use super::{ColumnSource, LayerTable, ReadRange, RowSource, spellings};
 use crate::Namespace;
 use crate::models::field_list::FieldList;
-use crate::sql::json::field_names;
+use crate::sql::json::{JsonField, field_names};
 
 pub(super) struct NameClashes {
     table: String,
@@ -85,9 +85,9 @@ impl LayerTable {
     }
 
     /// Notes a row whose id stands in for a field that other rows have.
-    pub(super) fn note_missing_id<'a>(&self, fields: impl IntoIterator<Item = &'a String>) {
+    pub(super) fn note_missing_id(&self, fields: &[JsonField<'_>]) {
         if let Some(column) = self.clashes.mixed_id
-            && spellings(fields, &self.columns[column].0).next().is_none()
+            && !fields.iter().any(|it| it.name.eq_ignore_ascii_case(&self.columns[column].0))
         {
             self.clashes.lacks_id.store(true, Ordering::Relaxed);
         }

@@ -1,5 +1,6 @@
 //! Lookups, and the reading of blocks.
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -24,7 +25,12 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     /// `connection` must still be in the transaction that the snapshot was taken in.
     pub(crate) fn reader(self, connection: &Connection) -> RunReader<'_> {
-        RunReader { snapshot: self, connection, blob: RefCell::default(), last: RefCell::default() }
+        RunReader::new(Cow::Owned(self), connection)
+    }
+
+    /// Like [`Snapshot::reader`], and cheap enough for every row of a scan.
+    pub(crate) fn borrowed_reader<'c>(&'c self, connection: &'c Connection) -> RunReader<'c> {
+        RunReader::new(Cow::Borrowed(self), connection)
     }
 }
 
@@ -37,7 +43,7 @@ pub(crate) struct Found<'a> {
 }
 
 pub(crate) struct RunReader<'c> {
-    pub(super) snapshot: Snapshot,
+    pub(super) snapshot: Cow<'c, Snapshot>,
     pub(super) connection: &'c Connection,
     /// Faster than a statement, and not subject to the connection's authorizer.
     blob: RefCell<Option<Blob<'c>>>,
@@ -45,7 +51,11 @@ pub(crate) struct RunReader<'c> {
     last: RefCell<Option<(BlockId, Bytes)>>,
 }
 
-impl RunReader<'_> {
+impl<'c> RunReader<'c> {
+    fn new(snapshot: Cow<'c, Snapshot>, connection: &'c Connection) -> Self {
+        Self { snapshot, connection, blob: RefCell::default(), last: RefCell::default() }
+    }
+
     /// Passes a key's newest record, which may be a deletion, to `read`.
     pub(crate) fn get<T>(
         &self,

@@ -105,7 +105,7 @@ impl Rows {
     }
 
     fn value(&mut self) -> Result<ValueRef<'_>> {
-        let reader = self.snapshot.clone().reader(&self.connection);
+        let reader = self.snapshot.borrowed_reader(&self.connection);
         let Some(StoredVersion { content, .. }) = &mut self.row else { return Ok(ValueRef::Null) };
         if let Content::InRun(place) = content {
             if let Some(at) = self.scan.as_ref().and_then(Cursor::current) {
@@ -124,7 +124,7 @@ impl Rows {
 impl TableCursor for Rows {
     fn search(&mut self, number: c_int, text: &str, arguments: &SearchArguments<'_>) -> Result<()> {
         let range = text.chars().zip(arguments.iter()).fold(KeyRange::all(), narrow);
-        let reader = self.snapshot.clone().reader(&self.connection);
+        let reader = self.snapshot.borrowed_reader(&self.connection);
         if text.contains('=') && !range.is_empty() {
             (self.scan, self.key) = (None, range.start);
             self.row = reader.get(&self.key, |found| Ok(decode(found.record, found.value)?))?;
@@ -138,7 +138,7 @@ impl TableCursor for Rows {
 
     fn next(&mut self) -> Result<()> {
         if let Some(scan) = &mut self.scan {
-            scan.advance(&self.snapshot.clone().reader(&self.connection))?;
+            scan.advance(&self.snapshot.borrowed_reader(&self.connection))?;
         }
         self.decode_row()
     }
