@@ -91,6 +91,11 @@ impl Keys {
         Ok(self.catalog.pack(&("statistics", index))?)
     }
 
+    /// The key of the progress of an unfinished pass for an index's statistics.
+    pub(crate) fn analysis(&self, index: u32) -> Result<Key, IndexError> {
+        Ok(self.catalog.pack(&("analysis", index))?)
+    }
+
     /// The key of the estimated number of records.
     pub(crate) fn count(&self) -> Result<Key, IndexError> {
         Ok(self.catalog.pack(&("count",))?)

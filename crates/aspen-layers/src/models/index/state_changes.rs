@@ -99,5 +99,6 @@ async fn remove_from_catalog(tx: &Transaction, keys: &Keys, index: u32) -> Resul
     let Some(mut catalog) = Catalog::decode(tx.get(&key).await?.as_ref())? else { return Ok(()) };
     catalog.indexes.retain(|it| it.number != index);
     tx.delete(keys.statistics(index)?)?;
+    tx.delete(keys.analysis(index)?)?;
     Ok(set_removal_mark(tx, key, catalog.encode()?)?)
 }

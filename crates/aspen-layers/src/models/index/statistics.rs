@@ -7,7 +7,9 @@
 //! over its lifetime a record costs the reading of about two entries. Old statistics make a plan
 //! slower, never wrong.
 
-use aspen_core::{ErrorKind, Key, KeyRange, Value};
+use std::time::Duration;
+
+use aspen_core::{ErrorKind, Key, KeyRange, Value, runtime};
 use aspen_txn::{RangeQuery, Transaction};
 use bytes::Bytes;
 
@@ -32,6 +34,18 @@ const BOUND_BYTES: usize = 64;
 /// The number of entries that one request reads.
 const PAGE: u32 = 5_000;
 
+/// How often a pass in the background stores its progress, for a process that ends before it does.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Who waits for a pass over an index.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AnalysisPass {
+    /// A caller, who gets statistics of the current entries.
+    Requested,
+    /// Nobody, so the pass continues an unfinished one and may be left unfinished itself.
+    Background,
+}
+
 /// The statistics of an index in one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IndexStatistics {
@@ -55,7 +69,7 @@ impl<C: Codec> Collection<C> {
         let inner = &self.inner;
         let reader = Reader::from(&inner.database.begin());
         for (partition, catalog) in inner.catalogs(&reader).await?.iter().enumerate() {
-            inner.analyze(partition, find_index(catalog, name)?).await?;
+            inner.analyze(partition, find_index(catalog, name)?, AnalysisPass::Requested).await?;
         }
         inner.statistics_cache.clear();
         Ok(())
@@ -89,37 +103,58 @@ impl<C: Codec> CollectionInner<C> {
         &self,
         partition: usize,
         index: &StoredIndex,
+        pass: AnalysisPass,
     ) -> Result<(), IndexError> {
         let Some(definition) = index.definition_in(&self.indexes) else { return Ok(()) };
         let keys = &self.keys[partition];
-        let statistics = self.scan_entries(keys, index.number, definition).await?;
-        let stored = statistics.encode()?;
-        let store = async |tx: Transaction| {
-            // Nothing is stored for an index that was dropped in the meantime.
-            let catalog = Catalog::decode(tx.get(&keys.catalog_key()?).await?.as_ref())?;
-            let found = catalog.as_ref().and_then(|catalog| catalog.index(&index.name));
-            match found.is_some_and(|found| found.number == index.number) {
-                true => Ok(tx.set(keys.statistics(index.number)?, stored.clone())?),
-                false => Ok(()),
-            }
-        };
-        let result: Result<(), IndexError> = self.database.run(store).await;
+        let statistics = self.scan_entries(keys, index, definition, pass).await?;
+        let key = keys.statistics(index.number)?;
+        let result = self.store_analysis(keys, index, key, statistics.encode()?).await;
         if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied) {
             self.statistics_cache.keep_unstored((partition, index.number), statistics);
         }
         result
     }
 
+    /// Stores the result or the progress of a pass, in place of earlier progress. Nothing is stored
+    /// for an index that was dropped in the meantime.
+    async fn store_analysis(
+        &self,
+        keys: &Keys,
+        index: &StoredIndex,
+        key: Key,
+        value: Value,
+    ) -> Result<(), IndexError> {
+        let store = async |tx: Transaction| {
+            let catalog = Catalog::decode(tx.get(&keys.catalog_key()?).await?.as_ref())?;
+            let found = catalog.as_ref().and_then(|catalog| catalog.index(&index.name));
+            if found.is_some_and(|found| found.number == index.number) {
+                tx.delete(keys.analysis(index.number)?)?;
+                tx.set(key.clone(), value.clone())?;
+            }
+            Ok(())
+        };
+        self.database.run(store).await
+    }
+
     /// Reads all entries, each page at the newest revision: estimates need no consistent state.
     async fn scan_entries(
         &self,
         keys: &Keys,
-        index: u32,
+        index: &StoredIndex,
         definition: &IndexDefinition<C>,
+        pass: AnalysisPass,
     ) -> Result<IndexStatistics, IndexError> {
-        let entries = keys.entries(index)?;
+        let (entries, progress) = (keys.entries(index.number)?, keys.analysis(index.number)?);
         let mut builder = StatisticsBuilder::new(entries.prefix().len(), definition.columns.len());
-        let mut left = Some(entries.range());
+        let (mut left, mut save_at) = (Some(entries.range()), None);
+        if pass == AnalysisPass::Background {
+            let stored = self.database.begin().get(&progress).await?;
+            if let Some(last) = stored.and_then(|stored| builder.resume(&stored)) {
+                left = Some(rest_after(&entries.range(), &last));
+            }
+            save_at = Some(runtime::now());
+        }
         while let Some(range) = left {
             let query = RangeQuery::new(range.clone()).page(PAGE);
             let page = self.database.begin().get_range(query).await?;
@@ -128,11 +163,13 @@ impl<C: Codec> CollectionInner<C> {
                     IndexEntry::<C::Key>::decode(&entries, definition.columns.len(), key, value)?;
                 builder.add(key, entry.columns);
             }
-            left = match (page.next, page.entries.last()) {
-                (Some(_), Some((last, _))) => Some(rest_after(&range, last)),
-                (Some(_), None) => Some(range),
-                (None, _) => None,
-            };
+            let last = page.entries.last().map(|(key, _)| key).filter(|_| page.next.is_some());
+            if let Some(last) = last.filter(|_| save_at.is_some_and(|at| runtime::now() >= at)) {
+                let saved = self.store_analysis(keys, index, progress.clone(), builder.save(last)?);
+                // The pass is of use to this handle even if it may not write.
+                save_at = saved.await.ok().map(|()| runtime::now() + SAVE_INTERVAL);
+            }
+            left = page.next.map(|_| last.map_or(range.clone(), |last| rest_after(&range, last)));
         }
         let count = self.database.begin().get(&keys.count()?).await?;
         Ok(builder.finish(decode_count(count.as_ref())))
@@ -181,6 +218,28 @@ impl StatisticsBuilder {
             });
             self.distance *= 2;
         }
+    }
+
+    /// Encodes the progress up to the entry `last`.
+    fn save(&self, last: &Key) -> Result<Value, IndexError> {
+        let (distinct, bounds) = (self.distinct.clone(), self.bounds.clone());
+        let so_far = IndexStatistics { records: 0, entries: self.entries, distinct, bounds };
+        let columns: Tuple = self.last.iter().cloned().collect();
+        let tuple =
+            (last.clone().into_bytes(), columns, self.distance, so_far.encode()?.into_bytes());
+        Ok(Value::new(tuple::pack(&tuple)?)?)
+    }
+
+    /// Continues from stored progress and returns its last entry, unless it cannot be decoded.
+    fn resume(&mut self, stored: &Value) -> Option<Key> {
+        let (last, columns, distance, so_far): (Bytes, Tuple, u64, Bytes) =
+            tuple::unpack(stored.as_bytes()).ok()?;
+        let so_far = IndexStatistics::decode(Some(&Value::new(so_far).ok()?)).ok()??;
+        let last = Key::new(last).ok()?;
+        let IndexStatistics { entries, distinct, bounds, .. } = so_far;
+        *self =
+            Self { entries, distinct, last: columns.into_elements(), bounds, distance, ..*self };
+        Some(last)
     }
 
     fn finish(self, records: u64) -> IndexStatistics {

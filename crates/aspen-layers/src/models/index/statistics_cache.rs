@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::collection::CollectionInner;
 use super::keys::Keys;
-use super::statistics::decode_count;
+use super::statistics::{AnalysisPass, decode_count};
 use super::{Codec, IndexError, IndexStatistics, Reader};
 
 /// How long cached statistics are used. They change slowly, and old ones make a plan slower at
@@ -152,7 +152,7 @@ impl<C: Codec> CollectionInner<C> {
         for (partition, number) in outdated {
             let indexes = catalogs.get(partition).into_iter().flat_map(|it| &it.indexes);
             for index in indexes.filter(|index| index.number == number) {
-                match self.analyze(partition, index).await {
+                match self.analyze(partition, index, AnalysisPass::Background).await {
                     Err(error) if error.kind() == ErrorKind::Denied => {}
                     analyzed => analyzed?,
                 }

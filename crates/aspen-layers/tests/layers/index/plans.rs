@@ -1,9 +1,13 @@
 //! Plans that the query planner chooses.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use aspen_core::{KeyValueStore, MemoryStore, runtime};
+use aspen_core::{
+    KeyRange, KeyValueStore, MemoryStore, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest,
+    ShardId, TransactionOutcome, WriteCommand, WriteError, runtime,
+};
 use aspen_layers::index::{Change, Collection, CollectionDefinition, Placement};
 use aspen_layers::query::{AccessPath, OrderSource, Predicate, Query, QueryError, field};
 use futures_util::TryStreamExt;
@@ -244,4 +248,60 @@ async fn statistics_are_collected_in_the_background() {
     }
     load(4..8).await;
     plan(4_000).await;
+}
+
+/// The store of a process that ends after a number of large scans.
+struct Mortal {
+    store: Arc<MemoryStore>,
+    scans_left: AtomicUsize,
+}
+
+#[async_trait::async_trait]
+impl KeyValueStore for Mortal {
+    async fn read(&self, request: ReadRequest) -> Result<ReadReply, ReadError> {
+        self.store.read(request).await
+    }
+
+    async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
+        let is_page = request.limit >= 1_000;
+        if is_page && self.scans_left.try_update(SeqCst, SeqCst, |it| it.checked_sub(1)).is_err() {
+            std::future::pending::<()>().await;
+        }
+        self.store.scan(request).await
+    }
+
+    async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {
+        self.store.write(command).await
+    }
+
+    fn sole_shard(&self, range: &KeyRange) -> Option<ShardId> {
+        self.store.sole_shard(range)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn statistics_are_collected_by_processes_that_each_read_one_page() {
+    let (store, database) = store();
+    let open = async |database| {
+        let definition = CollectionDefinition::new(People).index(by_city());
+        Collection::open(&database, &subspace(), definition).await.unwrap()
+    };
+    let people = open(database.clone()).await;
+    for first in (0..12_000_u32).step_by(500) {
+        let change = |id| Change::Put((id,), person("Ann", 1, &format!("city {}", id % 7)));
+        let changes = || (first..first + 500).map(change).collect();
+        database.run(async |tx| people.apply(&tx, changes()).await).await.unwrap();
+    }
+    for _ in 0..3 {
+        assert_eq!(people.statistics(&database.begin(), "by_city").await.unwrap(), []);
+        let mortal = Mortal { store: store.clone(), scans_left: 1.into() };
+        let process = database_over(Arc::new(mortal));
+        let handle = open(process.clone()).await;
+        handle.explain(&process.begin(), field("city").eq("city 1")).await.unwrap();
+        runtime::sleep(Duration::from_secs(2)).await;
+    }
+    let resumed = people.statistics(&database.begin(), "by_city").await.unwrap();
+    people.analyze("by_city").await.unwrap();
+    assert_eq!(resumed, people.statistics(&database.begin(), "by_city").await.unwrap());
+    assert_eq!((resumed[0].entries, &resumed[0].distinct[..1]), (12_000, &[7][..]));
 }
