@@ -8,6 +8,7 @@ mod banned_words;
 mod crate_edges;
 mod crate_list;
 mod dead_files;
+mod doc_lists;
 mod doc_paths;
 mod file_size;
 mod function_size;
@@ -37,6 +38,7 @@ const RULES: &[(&str, Rule)] = &[
     ("function-size", function_size::check),
     ("limits-once", limits_once::check),
     ("doc-paths", doc_paths::check),
+    ("doc-lists", doc_lists::check),
     ("crate-list", crate_list::check),
     ("module-docs", module_docs::check),
     ("module-titles", module_titles::check),
