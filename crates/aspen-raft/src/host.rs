@@ -32,8 +32,7 @@ use crate::options::RaftOptions;
 use crate::peers::heartbeats;
 use crate::peers::shared_timer::SharedTimer;
 use crate::peers::snapshot_pacing::SnapshotPacing;
-use crate::writes::node_rounds::NodeRounds;
-use crate::writes::saturation;
+use crate::writes::saturation::{self, Saturation};
 
 /// How often a host checks whether a group has failed.
 const LOOK_FOR_FAILURES: Duration = Duration::from_secs(1);
@@ -52,7 +51,7 @@ pub struct RaftHost {
     entry_memory: EntryMemory,
     counters: Arc<HostCounters>,
     pub(crate) vitals: Arc<Vitals>,
-    pub(crate) rounds: Arc<NodeRounds>,
+    pub(crate) saturation: Arc<Saturation>,
     /// The open ones, by id.
     groups: RwLock<BTreeMap<GroupId, Arc<Group>>>,
     /// Replicas that are closed because their state is damaged.
@@ -69,7 +68,7 @@ impl RaftHost {
             node,
             transport,
             vitals: Vitals::new(&options),
-            rounds: Arc::new(NodeRounds::new()),
+            saturation: Arc::default(),
             options: Arc::new(options),
             timer: SharedTimer::start(),
             lease_homes: SharedLeaseHomes::default(),
@@ -128,7 +127,7 @@ impl RaftHost {
             entry_memory: self.entry_memory.clone(),
             counters: self.counters.clone(),
             vitals: self.vitals.clone(),
-            rounds: self.rounds.clone(),
+            saturation: self.saturation.clone(),
             log: Arc::new(TimedLog { log, group, vitals: self.vitals.clone() }),
             state,
         };
@@ -204,7 +203,9 @@ impl RaftHost {
     /// Returns what is wrong with this node's storage or scheduling. It never waits for the disk.
     pub fn ailments(&self) -> Vec<Ailment> {
         let mut ailments = self.vitals.ailments();
-        ailments.extend(self.groups().iter().find_map(|group| group.replica.lag_ailment()));
+        let groups = self.groups();
+        ailments.extend(groups.iter().find_map(|group| group.replica.lag_ailment()));
+        ailments.extend(groups.iter().find_map(|group| group.snapshots.ailment(group.id())));
         ailments.extend(self.counters.slowdowns.ailment());
         ailments
     }
@@ -214,11 +215,11 @@ impl RaftHost {
         self.vitals.slowness()
     }
 
-    /// Returns how long a write may wait for those of other groups. It is zero unless the node is
-    /// short of CPU time.
+    /// Returns how long a log entry waits for the CPU. It is zero unless the node is short of CPU
+    /// time.
     #[doc(hidden)]
     pub fn write_pacing(&self) -> Duration {
-        self.rounds.round_time().unwrap_or_default()
+        self.saturation.entry_wait().unwrap_or_default()
     }
 
     /// Says whether the disk is too full for puts. If so, nodes with room get the leadership.

@@ -30,7 +30,7 @@ use crate::reads::sole_member::SharedIndex;
 use crate::replica::Replica;
 use crate::upkeep::retained_log::RetainedLog;
 use crate::writes::applied_index::AppliedIndex;
-use crate::writes::node_rounds::NodeRounds;
+use crate::writes::saturation::Saturation;
 
 /// What to do about a replica whose log is gone.
 const LOST_LOG: &str = "the log has lost its votes and entries; replace this node: remove it from \
@@ -48,7 +48,7 @@ pub(crate) struct ReplicaBuilder {
     pub(crate) entry_memory: EntryMemory,
     pub(crate) counters: Arc<HostCounters>,
     pub(crate) vitals: Arc<Vitals>,
-    pub(crate) rounds: Arc<NodeRounds>,
+    pub(crate) saturation: Arc<Saturation>,
     pub(crate) log: Arc<dyn GroupLog>,
     pub(crate) state: Arc<dyn StateMachine>,
 }
@@ -107,7 +107,7 @@ impl ReplicaBuilder {
             lease_homes: self.lease_homes,
             counters: self.counters,
             vitals: self.vitals,
-            rounds: self.rounds,
+            saturation: self.saturation,
             standing,
             led_term: AtomicU64::new(0),
             heard: LastHeard::default(),

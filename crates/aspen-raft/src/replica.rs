@@ -39,7 +39,7 @@ use crate::reads::prepare_gate::PrepareGate;
 use crate::reads::sole_member::SharedIndex;
 use crate::upkeep::retained_log::RetainedLog;
 use crate::writes::applied_index::AppliedIndex;
-use crate::writes::node_rounds::NodeRounds;
+use crate::writes::saturation::Saturation;
 
 /// The apply lag from which a replica would make a poor leader.
 const FAR_BEHIND: Duration = Duration::from_secs(1);
@@ -67,7 +67,7 @@ pub(crate) struct Replica {
     pub(crate) lease_homes: SharedLeaseHomes,
     pub(crate) counters: Arc<HostCounters>,
     pub(crate) vitals: Arc<Vitals>,
-    pub(crate) rounds: Arc<NodeRounds>,
+    pub(crate) saturation: Arc<Saturation>,
     pub(crate) standing: Arc<Standing>,
     /// The last term in which [`Replica::observe_leader`] has seen a leader; 0 for none.
     pub(crate) led_term: AtomicU64,

@@ -150,7 +150,8 @@ impl Scaling<'_> {
         let drive = |cluster: &Subject<'_>| Row::parse(&cluster.drive(&workload, clients)?);
         self.limit(Some(self.cores_per_node))?;
         let rows: Outcome<Vec<Row>> = std::thread::scope(|scope| {
-            let targets = clusters.iter().cycle().take(clusters.len() * DRIVERS_PER_CLUSTER as usize);
+            let targets =
+                clusters.iter().cycle().take(clusters.len() * DRIVERS_PER_CLUSTER as usize);
             let drivers: Vec<_> =
                 targets.map(|cluster| scope.spawn(move || drive(cluster))).collect();
             let panicked = |_| Err(Failure::new("a driver's thread panicked"));

@@ -102,6 +102,8 @@ impl Ailment {
     pub const TABLE_FILLING: &str = "table_filling";
     /// A replica cannot be migrated to the newest state format.
     pub const MIGRATION_BLOCKED: &str = "migration_blocked";
+    /// A replica needs a snapshot, for which its disk has no room.
+    pub const SNAPSHOT_BLOCKED: &str = "snapshot_blocked";
     /// Another process runs, or has just tried to run, with the identity of a node.
     pub const COPIED_NODE: &str = "copied_node";
 

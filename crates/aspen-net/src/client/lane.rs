@@ -31,12 +31,6 @@ const SENDERS_MAX: usize = 4;
 /// lowers the latency on slow networks; longer saves CPU time under load.
 const BATCH_INTERVAL: Duration = Duration::from_millis(1);
 
-/// A node that has answered this quickly within [`NEAR_FOR`] is slow only because it is busy, and
-/// further batches would add to its load. They are then sent at the longer interval.
-const NEAR_LATENCY: Duration = Duration::from_millis(2);
-const NEAR_FOR: Duration = Duration::from_secs(1);
-const NEAR_BATCH_INTERVAL: Duration = Duration::from_millis(8);
-
 /// No paced batch is sent while those in flight hold this many bytes.
 const PACED_WINDOW_BYTES: usize = 4 * BATCH_BYTES_MAX;
 
@@ -59,7 +53,6 @@ struct Queue<R: Batched> {
     last_batch: usize,
     /// When the next paced batch is due.
     paced_due: Instant,
-    near_until: Instant,
     /// Whether the task that sends paced batches is running.
     is_pacing: bool,
     /// The paced batches in flight, and their bytes.
@@ -99,11 +92,6 @@ impl<R: Batched> Queue<R> {
             && (!self.is_window_full(eager_batches) || self.waiting.has_idle_group())
     }
 
-    fn after_interval(&self) -> Instant {
-        let now = runtime::now();
-        now + if now < self.near_until { NEAR_BATCH_INTERVAL } else { BATCH_INTERVAL }
-    }
-
     /// Takes the requests that wait, up to a full batch.
     fn take_batch(&mut self, only_idle_groups: bool) -> Option<Batch<R>> {
         let mut batch = Batch { requests: Vec::new(), waiters: Vec::new(), bytes: 0 };
@@ -124,8 +112,8 @@ impl<R: Batched> Queue<R> {
         }
         self.last_batch = batch.requests.len();
         // Requests that did not fit gain nothing by waiting.
-        self.paced_due =
-            if self.waiting.is_empty() { self.after_interval() } else { runtime::now() };
+        let interval = if self.waiting.is_empty() { BATCH_INTERVAL } else { Duration::ZERO };
+        self.paced_due = runtime::now() + interval;
         Some(batch)
     }
 }
@@ -157,7 +145,6 @@ impl<R: Batched> BatchLane<R> {
             senders: 0,
             last_batch: 0,
             paced_due: runtime::now(),
-            near_until: runtime::now(),
             is_pacing: false,
             paced: 0,
             paced_bytes: 0,
@@ -205,7 +192,7 @@ impl<R: Batched> BatchLane<R> {
         queue.waiting.push(waiter.group, PendingRequest { id, request, bytes, waiter });
         if queue.wants_sender(self.eager_batches) {
             queue.senders += 1;
-            queue.paced_due = queue.after_interval();
+            queue.paced_due = runtime::now() + BATCH_INTERVAL;
             runtime::spawn(Arc::clone(self).run_sender());
         } else {
             self.start_pacing(&mut queue);
@@ -296,7 +283,7 @@ impl<R: Batched> BatchLane<R> {
         // The latest deadline: a waiter with an earlier one gives up on its own.
         let latest = waiters.iter().flatten().map(|waiter| waiter.timeout.deadline).max();
         let Some(deadline) = latest else { return };
-        let (began, waiters, progress) = (runtime::now(), Mutex::new(waiters), Progress::default());
+        let (waiters, progress) = (Mutex::new(waiters), Progress::default());
         let failure = match self.slot.connection_by(deadline).await {
             Err(error) => Some(error.into()),
             Ok(connection) => {
@@ -310,9 +297,6 @@ impl<R: Batched> BatchLane<R> {
                 self.while_awaited(pin!(answered), &waiters, &progress, deadline).await.err()
             }
         };
-        if failure.is_none() && runtime::now() < began + NEAR_LATENCY {
-            self.queue.lock().near_until = began + NEAR_FOR;
-        }
         let failure = failure.unwrap_or_else(too_few_responses);
         for waiter in waiters.into_inner().into_iter().flatten() {
             self.answer(waiter, Err(failure.clone()));

@@ -17,7 +17,7 @@ pub(super) fn families(host: &RaftHost) -> [Family; 4] {
         ),
         Family::gauge(
             "aspen_write_pacing_seconds",
-            "How long a write may wait for those of other shards, while CPU time is short.",
+            "How long a log entry waits for the CPU, while writes are paced for lack of it.",
             host.write_pacing().as_secs_f64(),
         ),
         Family::gauge(

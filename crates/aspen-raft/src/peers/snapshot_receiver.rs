@@ -1,9 +1,13 @@
 //! Reception of a snapshot file from the leader, chunk by chunk, before it is installed.
 
 use std::fs::File;
+use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::time::Duration;
 
+use aspen_core::request::health::Ailment;
+use aspen_core::runtime::Instant;
 use aspen_core::{GroupId, PeerRejection, runtime};
 use aspen_storage::own_files::{create_file, require_room_for_copy};
 use aspen_storage::state::SnapshotReader;
@@ -21,11 +25,16 @@ const SNAPSHOT_BYTES_MAX: u64 = 1 << 40;
 /// A snapshot of this size is accepted however little disk space is left.
 const SMALL_SNAPSHOT_BYTES: u64 = 64 * 1024;
 
+/// How long a lack of room is reported. A leader offers its snapshot again sooner than that.
+const OBSTACLE_LIFETIME: Duration = Duration::from_secs(60);
+
 /// The one transfer that a group may have under way. A new one replaces it: leaders send one at a
 /// time, so the older one was interrupted.
 #[derive(Default)]
 pub(crate) struct SnapshotReceiver {
     incoming: tokio::sync::Mutex<Option<IncomingSnapshot>>,
+    /// Why the last transfer had no room, and until when that counts.
+    obstacle: parking_lot::Mutex<Option<(String, Instant)>>,
 }
 
 struct IncomingSnapshot {
@@ -69,7 +78,10 @@ impl SnapshotReceiver {
                 Ok(file)
             }
         };
-        let file = runtime::spawn_blocking(create).await;
+        let file = runtime::spawn_blocking(create).await.flatten();
+        let no_room = file.as_ref().err().filter(|error| error.kind() == ErrorKind::StorageFull);
+        *self.obstacle.lock() =
+            no_room.map(|error| (error.to_string(), runtime::now() + OBSTACLE_LIFETIME));
         *incoming = Some(IncomingSnapshot {
             transfer: begin.transfer,
             vote,
@@ -77,10 +89,17 @@ impl SnapshotReceiver {
             len_bytes: begin.len_bytes,
             received_bytes: 0,
             is_any_order: false,
-            file: file.and_then(|file| file).map_err(unavailable)?,
+            file: file.map_err(unavailable)?,
             path,
         });
         Ok(())
+    }
+
+    /// Describes a snapshot that was recently refused for lack of disk space.
+    pub(crate) fn ailment(&self, group: GroupId) -> Option<Ailment> {
+        let (why, _) = self.obstacle.lock().clone().filter(|(_, until)| runtime::now() < *until)?;
+        let detail = format!("it has no room for a snapshot of {group}: {why}");
+        Some(Ailment::new(Ailment::SNAPSHOT_BLOCKED, false, detail))
     }
 
     /// Accepts the chunks of a transfer in any order from now on.

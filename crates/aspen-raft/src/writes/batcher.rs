@@ -1,5 +1,6 @@
 //! Task that batches waiting proposals into log entries and answers their callers.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use crate::flow::throttle;
 use crate::pacer::Pacer;
 use crate::replica::Replica;
 use crate::writes::entry_timelines::EntryTimelines;
+use crate::writes::entry_times::EntryTimes;
 use crate::writes::in_flight::InFlightPermit;
 use crate::writes::proposer::{WriteResults, encode_batch, not_applied};
 use crate::writes::waiting_proposals::WaitingProposals;
@@ -28,8 +30,8 @@ const LEASE_RETRY: Duration = Duration::from_millis(10);
 
 /// How long the finish of a committed transaction is deferred for other proposals to share its
 /// entry. Longer saves more entries; shorter shows the transaction sooner to `Stale` reads, and to
-/// reads that meet its locks at a follower.
-const FINISH_DELAY: Duration = Duration::from_millis(20);
+/// reads that meet its locks at a follower. Its client may have held it for 5 ms already.
+const FINISH_DELAY: Duration = Duration::from_millis(15);
 
 /// How many entries are in flight without pacing, whatever their size.
 const EAGER_ENTRIES: usize = 4;
@@ -37,12 +39,13 @@ const EAGER_ENTRIES: usize = 4;
 /// No further entry is proposed while the eager ones and this many bytes are in flight.
 const ENTRY_WINDOW_BYTES: usize = 32 * 1024 * 1024;
 
-/// An entry of this size gains little from waiting for the node's next round.
+/// An entry of this size gains little from waiting for those in flight.
 const FILLED_PROPOSALS: usize = 64;
 const FILLED_BYTES: usize = 64 * 1024;
 
-/// A group whose entries make no progress for this long stays out of the node's rounds.
-const STALL_TIME: Duration = Duration::from_secs(1);
+/// How long after the last entry a partly filled one starts anyway, as when a link has just become
+/// slow.
+const FILL_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// A caller that waits for a batch, and the number of replies for it.
 struct BatchCaller {
@@ -51,110 +54,127 @@ struct BatchCaller {
     _permit: InFlightPermit,
 }
 
-/// Batches, submits, answers. It runs until every [`mpsc::Sender`] is dropped.
+/// The size of an entry, or of several.
+#[derive(Clone, Copy, Default)]
+struct EntrySize {
+    count: usize,
+    len_bytes: usize,
+}
+
+impl EntrySize {
+    fn of(waiting: &WaitingProposals) -> Self {
+        Self { count: waiting.count(), len_bytes: waiting.len_bytes }
+    }
+
+    fn plus(self, other: Self) -> Self {
+        Self { count: self.count + other.count, len_bytes: self.len_bytes + other.len_bytes }
+    }
+
+    fn minus(self, part: Self) -> Self {
+        Self { count: self.count - part.count, len_bytes: self.len_bytes - part.len_bytes }
+    }
+}
+
+/// Batches, submits, answers.
 pub(crate) struct Batcher {
     replica: Arc<Replica>,
-    queue: mpsc::Receiver<WaitingProposals>,
-    /// Taken from the queue, but not by a batch yet.
-    held: Option<WaitingProposals>,
-    /// Deferred until then, for others to share its entry.
-    deferred: Option<(WaitingProposals, Instant)>,
+    /// Taken from the queue, but not by an entry yet. Their permits bound them.
+    held: VecDeque<WaitingProposals>,
+    held_size: EntrySize,
+    in_flight_size: EntrySize,
+    /// Until when the only held call waits for another to share its entry.
+    deferred_until: Option<Instant>,
+    entry_times: EntryTimes,
     /// When the last batch was gathered.
     gathered_at: Instant,
 }
 
 impl Batcher {
-    pub(crate) fn new(replica: Arc<Replica>, queue: mpsc::Receiver<WaitingProposals>) -> Self {
-        Self { replica, queue, held: None, deferred: None, gathered_at: runtime::now() }
+    pub(crate) fn new(replica: Arc<Replica>) -> Self {
+        let (held, held_size, in_flight_size, deferred_until, entry_times) = Default::default();
+        let gathered_at = runtime::now();
+        Self { replica, held, held_size, in_flight_size, deferred_until, entry_times, gathered_at }
     }
 
-    pub(crate) async fn run(mut self) {
+    /// Runs until every sender of the queue is dropped, and all proposals are answered.
+    pub(crate) async fn run(mut self, mut queue: mpsc::Receiver<WaitingProposals>) {
         let replica = self.replica.clone();
-        let mut under_way = FuturesUnordered::new();
-        let mut under_way_bytes = 0;
-        let mut pacer = Pacer::new(EAGER_ENTRIES, self.replica.options.batches_in_flight_max);
-        let mut next = None::<WaitingProposals>;
-        let mut progressed_at = runtime::now();
-        loop {
-            let has_room = under_way.len() < EAGER_ENTRIES || under_way_bytes < ENTRY_WINDOW_BYTES;
-            let in_flight = under_way.len();
-            debug_assert!(in_flight > 0 || under_way_bytes == 0);
-            let paced = next.as_ref().filter(|first| {
-                let is_stalled = in_flight > 0 && first.queued_at > progressed_at + STALL_TIME;
-                !is_stalled && self.gains_from_waiting(first)
-            });
-            let queued_at = paced.map(|first| first.queued_at);
+        let mut entries = FuturesUnordered::new();
+        let mut pacer = Pacer::new(EAGER_ENTRIES, replica.options.batches_in_flight_max);
+        let mut is_open = true;
+        while is_open || !self.held.is_empty() || !entries.is_empty() {
+            let (in_flight, deferred_until) = (entries.len(), self.deferred_until);
+            debug_assert!(in_flight > 0 || self.in_flight_size.count == 0);
+            debug_assert!(deferred_until.is_none() || self.held.len() == 1);
+            let has_room =
+                in_flight < EAGER_ENTRIES || self.in_flight_size.len_bytes < ENTRY_WINDOW_BYTES;
             let start = async {
+                if let Some(until) = self.fills_until().filter(|until| runtime::now() < *until) {
+                    runtime::sleep_until(until).await;
+                }
                 replica.throttle.ready(in_flight).await;
-                let place = match queued_at {
-                    Some(queued_at) => replica.rounds.join(queued_at).await,
-                    None => None,
-                };
                 pacer.start(in_flight).await;
-                place
+            };
+            let end_of_deferral = async {
+                let Some(until) = deferred_until else { return std::future::pending().await };
+                let patience = until.saturating_duration_since(runtime::now());
+                let _ = runtime::timeout(patience, replica.lock_contended.notified()).await;
             };
             tokio::select! {
                 biased;
-                Some(len_bytes) = under_way.next() => {
-                    under_way_bytes -= len_bytes;
-                    progressed_at = runtime::now();
-                }
-                first = self.first(), if next.is_none() => match first {
-                    Some(first) => next = Some(first),
-                    None => break,
+                Some((size, began)) = entries.next() => self.note_finished(size, began),
+                waiting = queue.recv(), if is_open => match waiting {
+                    Some(waiting) => self.hold(waiting, &mut queue),
+                    None => is_open = false,
                 },
-                place = start, if next.is_some() && has_room => {
-                    let Some(first) = next.take() else { continue };
-                    let Some(first) = self.refuse_if_overdue(first) else { continue };
-                    let batch = self.gather(first);
-                    let len_bytes: usize = batch.iter().map(|waiting| waiting.len_bytes).sum();
-                    under_way_bytes += len_bytes;
-                    if in_flight == 0 {
-                        progressed_at = self.gathered_at;
-                    }
-                    under_way.push(carry_out(self.replica.clone(), batch).map(move |()| {
-                        drop(place);
-                        len_bytes
-                    }));
+                () = end_of_deferral => self.deferred_until = None,
+                () = start, if !self.held.is_empty() && deferred_until.is_none() && has_room => {
+                    let Some((batch, size)) = self.gather() else { continue };
+                    let began = self.gathered_at;
+                    let finished = move |is_applied: bool| (size, is_applied.then_some(began));
+                    entries.push(carry_out(replica.clone(), batch).map(finished));
                 }
             }
         }
-        while under_way.next().await.is_some() {}
     }
 
-    /// Returns whether the entry that begins with `first` is small, and not for the meta group.
-    fn gains_from_waiting(&self, first: &WaitingProposals) -> bool {
+    /// Holds `first`, and all that is queued behind it.
+    fn hold(&mut self, first: WaitingProposals, queue: &mut mpsc::Receiver<WaitingProposals>) {
+        let may_defer = first.is_deferrable() && !self.replica.watch_interest.is_anywhere();
+        for waiting in [first].into_iter().chain(std::iter::from_fn(|| queue.try_recv().ok())) {
+            self.held_size = self.held_size.plus(EntrySize::of(&waiting));
+            self.held.push_back(waiting);
+        }
+        let is_deferred = may_defer && self.held.len() == 1;
+        self.deferred_until = is_deferred.then(|| runtime::now() + FINISH_DELAY);
+    }
+
+    /// Takes the size of an entry, and when it began unless it has failed.
+    fn note_finished(&mut self, size: EntrySize, began: Option<Instant>) {
+        self.in_flight_size = self.in_flight_size.minus(size);
+        if let Some(began) = began {
+            self.entry_times.add(runtime::elapsed(began), runtime::now());
+        }
+    }
+
+    /// Returns until when the next entry waits for those in flight, to fill up meanwhile.
+    fn fills_until(&self) -> Option<Instant> {
+        let (held, in_flight) = (self.held_size, self.in_flight_size.count);
         let filled = FILLED_PROPOSALS.min(self.replica.options.batch_proposals_max);
-        self.replica.group != GroupId::META
-            && first.len_bytes < FILLED_BYTES
-            && first.count() + self.queue.len() < filled
+        let waits = in_flight > 0
+            && held.count < filled
+            && held.len_bytes < FILLED_BYTES
+            && self.replica.group != GroupId::META
+            && self
+                .entry_times
+                .should_wait(in_flight + held.count, self.replica.saturation.entry_wait());
+        waits.then(|| self.gathered_at + FILL_TIME_MAX)
     }
 
-    /// The first of the next batch. Nothing is lost when the future is dropped.
-    async fn first(&mut self) -> Option<WaitingProposals> {
-        if self.deferred.is_none() {
-            let first = match self.held.take() {
-                Some(held) => held,
-                None => self.queue.recv().await?,
-            };
-            if !first.is_deferrable() || self.replica.watch_interest.is_anywhere() {
-                return Some(first);
-            }
-            self.deferred = Some((first, runtime::now() + FINISH_DELAY));
-        }
-        let (_, until) = self.deferred.as_ref()?;
-        debug_assert!(self.held.is_none(), "held proposals would be overwritten");
-        tokio::select! {
-            biased;
-            next = self.queue.recv() => self.held = next,
-            () = self.replica.lock_contended.notified() => {}
-            () = runtime::sleep_until(*until) => {}
-        }
-        self.deferred.take().map(|(first, _)| first)
-    }
-
-    fn next(&mut self) -> Option<WaitingProposals> {
-        self.held.take().or_else(|| self.queue.try_recv().ok())
+    fn take(&mut self) -> Option<WaitingProposals> {
+        let waiting = self.held.pop_front()?;
+        self.held_size = self.held_size.minus(EntrySize::of(&waiting));
+        Some(waiting)
     }
 
     /// Refuses proposals that have been throttled for too long. A timeout would leave their outcome
@@ -173,7 +193,8 @@ impl Batcher {
     }
 
     /// Takes everything that waits, up to the bounds of a batch.
-    fn gather(&mut self, first: WaitingProposals) -> Vec<WaitingProposals> {
+    fn gather(&mut self) -> Option<(Vec<WaitingProposals>, EntrySize)> {
+        let first = self.take().and_then(|first| self.refuse_if_overdue(first))?;
         let (options, pause) = (&self.replica.options, self.replica.throttle.pause());
         if let Some((follower, until)) = pause.follower {
             let waited = until.saturating_duration_since(first.queued_at.max(self.gathered_at));
@@ -182,25 +203,22 @@ impl Batcher {
         self.gathered_at = runtime::now();
         let count_max = options.batch_proposals_max;
         let bytes_max = options.batch_bytes_max.min(pause.entry_bytes.unwrap_or(usize::MAX));
-        let (mut count, mut len_bytes) = (first.count(), first.len_bytes);
-        let mut batch = vec![first];
+        let (mut size, mut batch) = (EntrySize::of(&first), vec![first]);
         while !runtime::buggify("raft-batch-alone")
-            && let Some(next) = self.next()
+            && let Some(larger) = self.held.front().map(|next| size.plus(EntrySize::of(next)))
+            && larger.count <= count_max
+            && larger.len_bytes <= bytes_max
         {
-            count += next.count();
-            len_bytes += next.len_bytes;
-            if count > count_max || len_bytes > bytes_max {
-                self.held = Some(next);
-                break;
-            }
-            batch.push(next);
+            size = larger;
+            batch.extend(self.take());
         }
-        batch
+        self.in_flight_size = self.in_flight_size.plus(size);
+        Some((batch, size))
     }
 }
 
-/// Replicates one batch and answers every caller that waits for it.
-async fn carry_out(replica: Arc<Replica>, mut batch: Vec<WaitingProposals>) {
+/// Replicates one batch and answers every caller that waits for it. Returns whether it was applied.
+async fn carry_out(replica: Arc<Replica>, mut batch: Vec<WaitingProposals>) -> bool {
     // Callers must be in the order of the replies, and those to extended proposals come last.
     // Replicas look for a dispute only at the very end of an entry.
     if batch.iter().any(|waiting| waiting.extended.is_some()) {
@@ -230,6 +248,7 @@ async fn carry_out(replica: Arc<Replica>, mut batch: Vec<WaitingProposals>) {
     if replies.as_ref().is_ok_and(|replies| replies.0.iter().any(is_refused_by_lock)) {
         replica.lock_contended.notify_one();
     }
+    let is_applied = replies.is_ok();
     match replies {
         Ok(Replies(replies)) => {
             let mut replies = replies.into_iter();
@@ -245,6 +264,7 @@ async fn carry_out(replica: Arc<Replica>, mut batch: Vec<WaitingProposals>) {
             }
         }
     }
+    is_applied
 }
 
 fn is_refused_by_lock(reply: &Reply) -> bool {

@@ -37,7 +37,7 @@ impl Proposer {
         let in_flight = InFlight::new(replica.options.operations_in_flight_max);
         // Every waiting call holds at least one proposal, so the count bounds the queue.
         let (queue, receiver) = mpsc::channel(replica.options.operations_in_flight_max);
-        runtime::spawn(Batcher::new(replica.clone(), receiver).run());
+        runtime::spawn(Batcher::new(replica.clone()).run(receiver));
         Self { replica, queue, in_flight }
     }
 

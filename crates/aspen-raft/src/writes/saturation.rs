@@ -1,9 +1,10 @@
-//! Measurement of how long a node's tasks wait for a CPU while many writes go to several groups.
+//! Measurement of how long a node's tasks wait for a CPU while many writes are in flight.
 
 use std::sync::Weak;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use aspen_core::{GroupId, runtime};
+use aspen_core::runtime;
 
 use crate::host::RaftHost;
 use crate::peers::shared_timer::SharedTimer;
@@ -22,8 +23,32 @@ const SAMPLED_DELAY_MAX: Duration = Duration::from_millis(25);
 /// Fewer proposals have too little to share, however busy the machine is.
 const SHARING_PROPOSALS_MIN: usize = 32;
 
-/// Updates the scheduling delay of the node's rounds until the host is dropped. Without such
-/// writes, it wakes only with the heartbeats.
+/// About how often an entry waits for the scheduler, on its leader and a follower.
+const DELAYS_PER_ENTRY: u32 = 8;
+
+/// A node whose entries wait less than this has CPU time to spare.
+const ENTRY_WAIT_MIN: Duration = Duration::from_millis(2);
+
+/// A simulation has no scheduling delay, so it forces this wait.
+const SIMULATED_ENTRY_WAIT: Duration = Duration::from_millis(100);
+
+/// A node's average scheduling delay, in microseconds.
+#[derive(Debug, Default)]
+pub(crate) struct Saturation(AtomicU64);
+
+impl Saturation {
+    /// Returns how long an entry waits for the CPU, if the node is short of it.
+    pub(crate) fn entry_wait(&self) -> Option<Duration> {
+        if runtime::buggify("raft-node-busy") {
+            return Some(SIMULATED_ENTRY_WAIT);
+        }
+        let wait = Duration::from_micros(self.0.load(Relaxed)) * DELAYS_PER_ENTRY;
+        (wait >= ENTRY_WAIT_MIN).then_some(wait)
+    }
+}
+
+/// Updates the node's scheduling delay until the host is dropped. Without many writes, it wakes
+/// only with the heartbeats.
 pub(crate) async fn measure(host: Weak<RaftHost>, timer: SharedTimer, heartbeat: Duration) {
     let mut average = Duration::ZERO;
     loop {
@@ -35,21 +60,13 @@ pub(crate) async fn measure(host: Weak<RaftHost>, timer: SharedTimer, heartbeat:
         runtime::sleep_until(due).await;
         let late = runtime::now().saturating_duration_since(due + TIMER_SLACK);
         let Some(host) = host.upgrade() else { return };
-        let groups = host.groups().into_iter().filter(|group| group.id() != GroupId::META);
-        let is_sampled = can_share(groups.map(|group| group.proposals_in_flight()));
+        let proposals: usize = host.groups().iter().map(|it| it.proposals_in_flight()).sum();
+        let is_sampled = proposals >= SHARING_PROPOSALS_MIN;
         let delay = if is_sampled { late + run_queue_time().await } else { Duration::ZERO };
         average =
             (average * (AVERAGED_SAMPLES - 1) + delay.min(SAMPLED_DELAY_MAX)) / AVERAGED_SAMPLES;
-        host.rounds.set_scheduling_delay(average);
+        host.saturation.0.store(average.as_micros() as u64, Relaxed);
     }
-}
-
-/// Takes the number of proposals in flight in each group.
-fn can_share(proposals: impl Iterator<Item = usize>) -> bool {
-    let (total, most) =
-        proposals.fold((0, 0), |(total, most), count| (total + count, count.max(most)));
-    // A group with nearly all of the writes fills its entries by itself.
-    total >= SHARING_PROPOSALS_MIN && total - most >= total / 8
 }
 
 /// Returns how long the tasks that are ready take to run.
@@ -57,16 +74,4 @@ async fn run_queue_time() -> Duration {
     let began = runtime::now();
     tokio::task::yield_now().await;
     runtime::now().saturating_duration_since(began)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_many_writes_to_several_groups_are_paced() {
-        let loads: [&[usize]; 5] = [&[384], &[384, 0, 2], &[2; 10], &[40, 20], &[1; 64]];
-        let paced = loads.map(|load| can_share(load.iter().copied()));
-        assert_eq!(paced, [false, false, false, true, true]);
-    }
 }

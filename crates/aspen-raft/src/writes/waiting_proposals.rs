@@ -2,7 +2,7 @@
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::trace::Timeline;
-use aspen_core::{Command, Proposal, Transaction};
+use aspen_core::{Command, CommitStep, Proposal, Transaction};
 use aspen_storage::state::apply::ExtendedProposal;
 use tokio::sync::oneshot;
 
@@ -67,13 +67,15 @@ impl WaitingProposals {
         self.proposals.len() + usize::from(self.extended.is_some())
     }
 
-    /// Whether they may be deferred, because no caller waits for any of them.
+    /// Whether they may be deferred: they finish committed transactions, and may forget others.
     pub(crate) fn is_deferrable(&self) -> bool {
-        self.extended.is_none()
-            && self.proposals.iter().all(|proposal| match &proposal.command {
-                Command::Commit(step) => step.is_patient(),
-                _ => false,
-            })
+        let mut others = self
+            .proposals
+            .iter()
+            .map(|it| &it.command)
+            .filter(|command| !matches!(command, Command::Commit(CommitStep::Forget { .. })));
+        let is_patient = |it: &Command| matches!(it, Command::Commit(step) if step.is_patient());
+        others.next().is_some_and(is_patient) && others.all(is_patient)
     }
 }
 
@@ -82,6 +84,7 @@ pub(crate) fn proposal_len_bytes(proposal: &Proposal) -> usize {
     PROPOSAL_OVERHEAD_BYTES
         + match &proposal.command {
             Command::Transaction(transaction) => transaction.len_bytes(),
+            Command::Commit(CommitStep::Finish { .. } | CommitStep::Forget { .. }) => 0,
             Command::Commit(step) => {
                 COMMIT_STEP_BYTES + step.transaction().map_or(0, Transaction::len_bytes)
             }

@@ -11,6 +11,7 @@ mod wire;
 
 mod appends;
 mod basics;
+mod batching;
 mod extended;
 mod failover;
 mod faults;

@@ -76,6 +76,9 @@ fn sickness((ailment, problem): (&Ailment, String)) -> Finding {
         Ailment::MIGRATION_BLOCKED => {
             ("migration_blocked", "the replica keeps serving; make room for a copy of its state")
         }
+        Ailment::SNAPSHOT_BLOCKED => {
+            ("snapshot_blocked", "the replica cannot catch up; free up space or enlarge the disk")
+        }
         Ailment::COPIED_NODE => (
             "copied_node",
             "make sure that only one machine runs that node; see \"Copied directories\" in \
