@@ -4,8 +4,8 @@
 //! what each step is for.
 
 mod commit;
+mod end_lists;
 mod finisher;
-mod forget_queue;
 mod keep_alive;
 mod lease_home;
 mod leases;

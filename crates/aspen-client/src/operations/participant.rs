@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aspen_core::access::KeySet;
-use aspen_core::request::RequestError;
 use aspen_core::request::backup::GetConsistentRevisions;
-use aspen_core::request::commit::{RenewLocks, ValidateNow};
+use aspen_core::request::commit::{EndTransactions, RenewLocks, TransactionEnd, ValidateNow};
 use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
+use aspen_core::request::{Request, RequestError};
+use aspen_core::runtime::Instant;
 use aspen_core::{
     ClientRequest, ClientResponse, Command, CommitReply, CommitStep, Consistency, ErrorKind,
     KeyRange, KeyValueStore, LoadStep, Participant, PartsReply, PartsRequest, Pins, ReadConflict,
@@ -15,6 +16,7 @@ use aspen_core::{
     WriteFailure, runtime,
 };
 use async_trait::async_trait;
+use parking_lot::Mutex;
 
 use crate::ShardClient;
 use crate::operations::read::{AttemptTimeout, ReadCall, wrong_answer};
@@ -22,8 +24,37 @@ use crate::operations::write::wrong_reply;
 use crate::routing::routes::Affinity;
 use crate::routing::shards::write_unsent;
 
-/// How long commits prepare all their shards before they check again for a finished upgrade.
+/// How long commits do without an optional request before they check again for an upgrade.
 const PAUSE_IF_UNSUPPORTED: Duration = Duration::from_secs(30);
+
+/// When the cluster last turned out not to support an optional request.
+#[derive(Default)]
+pub(crate) struct LastRefusal(Mutex<Option<Instant>>);
+
+impl LastRefusal {
+    fn is_recent(&self) -> bool {
+        self.0.lock().is_some_and(|refused| runtime::now() < refused + PAUSE_IF_UNSUPPORTED)
+    }
+}
+
+impl ShardClient {
+    /// Makes one attempt at a request. The caller holds locks, and its fallback has retries of its
+    /// own.
+    async fn try_request<R: Request>(
+        &self,
+        request: &R,
+        last: &LastRefusal,
+    ) -> Option<R::Response> {
+        let timeout = self.shared.options.attempt_timeout();
+        let response = runtime::timeout(timeout, self.shared.request(request)).await.ok()?;
+        let note_refusal = |error: RequestError| {
+            if error.is_not_enabled() || matches!(if_supported::<()>(Err(error)), Ok(None)) {
+                *last.0.lock() = Some(runtime::now());
+            }
+        };
+        response.map_err(note_refusal).ok()
+    }
+}
 
 #[async_trait]
 impl Participant for ShardClient {
@@ -46,21 +77,18 @@ impl Participant for ShardClient {
     }
 
     fn can_validate_now(&self) -> bool {
-        let refused = *self.shared.unlogged_reads_refused.lock();
-        refused.is_none_or(|refused| runtime::now() >= refused + PAUSE_IF_UNSUPPORTED)
+        !self.shared.unlogged_reads_refused.is_recent()
     }
 
     async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation> {
         let request = ValidateNow { group: self.group.id, reads };
-        // The caller holds locks, and its fallback has retries of its own.
-        let timeout = self.shared.options.attempt_timeout();
-        let response = runtime::timeout(timeout, self.shared.request(&request)).await.ok()?;
-        response.unwrap_or_else(|error| {
-            if error.is_not_enabled() || matches!(if_supported::<()>(Err(error)), Ok(None)) {
-                *self.shared.unlogged_reads_refused.lock() = Some(runtime::now());
-            }
-            None
-        })
+        self.try_request(&request, &self.shared.unlogged_reads_refused).await?
+    }
+
+    async fn end_transactions(&self, ends: Vec<TransactionEnd>) -> bool {
+        let (request, last) =
+            (EndTransactions { group: self.group.id, ends }, &self.shared.end_lists_refused);
+        !last.is_recent() && self.try_request(&request, last).await == Some(true)
     }
 
     async fn renew_locks(&self, id: TransactionId) -> bool {

@@ -49,6 +49,13 @@ pub trait Participant: KeyValueStore {
         false
     }
 
+    /// Applies many steps in one request, and returns whether all were applied. After `false`, the
+    /// caller must send each by [`Participant::commit_step`].
+    #[doc(hidden)]
+    async fn end_transactions(&self, _ends: Vec<crate::request::commit::TransactionEnd>) -> bool {
+        false
+    }
+
     /// Lists the parts of cross-shard transactions that the shard has applied, linearizably. A
     /// shard that keeps no such list reports none.
     ///

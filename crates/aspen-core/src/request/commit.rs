@@ -1,12 +1,19 @@
-//! Requests for cross-shard commits. Nodes before version 0.1.4 do not support them.
+//! Requests for cross-shard commits. Nodes of older versions may not support them.
 
 use serde::{Deserialize, Serialize};
 
 use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::codec::bounded::bounded_by;
-use crate::{GroupId, ReadConflict, Rights, TRANSACTION_OPERATIONS_MAX, TransactionId, Validation};
+use crate::{
+    CommitStep, GroupId, ReadConflict, Rights, TRANSACTION_OPERATIONS_MAX, TransactionId,
+    Validation,
+};
+
+/// How many steps one [`EndTransactions`] has.
+pub const TRANSACTION_ENDS_MAX: usize = 1_000;
 
 bounded_by!(reads_bound, TRANSACTION_OPERATIONS_MAX);
+bounded_by!(ends_bound, TRANSACTION_ENDS_MAX);
 
 /// See [`crate::Participant::validate_now`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +57,51 @@ impl Request for RenewLocks {
         label: "renew_locks",
         rights: Rights::Write,
         batch: BatchClass::Local,
+        capability: None,
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        Some(self.group)
+    }
+}
+
+/// One of the steps that follow a commit. Anyone may repeat them at any time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransactionEnd {
+    /// Applies the shard's part of a committed transaction.
+    Finish(TransactionId),
+    /// Removes the record of a finished transaction whose coordinator knows the outcome.
+    Forget(TransactionId),
+}
+
+impl From<TransactionEnd> for CommitStep {
+    fn from(end: TransactionEnd) -> Self {
+        match end {
+            TransactionEnd::Finish(id) => Self::Finish { id, commit: true },
+            TransactionEnd::Forget(id) => Self::Forget { id, told: true },
+        }
+    }
+}
+
+/// See [`crate::Participant::end_transactions`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndTransactions {
+    /// The shard's group.
+    pub group: GroupId,
+    /// At most [`TRANSACTION_ENDS_MAX`] steps.
+    #[serde(with = "ends_bound")]
+    pub ends: Vec<TransactionEnd>,
+}
+
+impl Request for EndTransactions {
+    /// Whether all steps were applied.
+    type Response = bool;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(52),
+        label: "end_transactions",
+        rights: Rights::Write,
+        batch: BatchClass::Write,
+        // The steps are logged as the commands that every version knows.
         capability: None,
     };
 

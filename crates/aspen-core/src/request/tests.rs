@@ -80,6 +80,9 @@ fn commit_requests_are_pinned() {
     let id = crate::TransactionId { begun_ms: 7, nonce: [9; 16] };
     let bytes = [&[48, 18, 1, 7][..], &id.nonce].concat();
     pin(&commit::RenewLocks { group: request.group, id }, &bytes, &(), &[]);
+    let ends = vec![commit::TransactionEnd::Finish(id), commit::TransactionEnd::Forget(id)];
+    let bytes = [&[52, 38, 1, 2, 0, 7][..], &id.nonce, &[1, 7], &id.nonce].concat();
+    pin(&commit::EndTransactions { group: request.group, ends }, &bytes, &true, &[1]);
 }
 
 #[test]

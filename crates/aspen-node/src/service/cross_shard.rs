@@ -2,6 +2,7 @@
 
 pub(crate) mod all_shards_sql;
 pub(crate) mod client_clocks;
+pub(crate) mod end_lists;
 pub(crate) mod extended_commits;
 pub(crate) mod layer_tables;
 pub(crate) mod renewed_locks;

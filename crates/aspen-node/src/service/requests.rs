@@ -7,7 +7,7 @@ use aspen_core::request::access::{
 use aspen_core::request::backup::{
     GetAgedTtls, GetBackupJob, GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups,
 };
-use aspen_core::request::commit::{RenewLocks, ValidateNow};
+use aspen_core::request::commit::{EndTransactions, RenewLocks, ValidateNow};
 use aspen_core::request::contention::{EndClaim, GetContendedKeys, ProtectReads, TakeTurn};
 use aspen_core::request::credentials::{
     GetCredentials, GetCredentialsRevision, RestoreCredentials,
@@ -121,6 +121,7 @@ handlers! {
     TakeSnapshot => super::cross_shard::shared_snapshots::take,
     ValidateNow => super::cross_shard::unlogged_reads::validate_now,
     RenewLocks => super::cross_shard::renewed_locks::renew,
+    EndTransactions => super::cross_shard::end_lists::end_transactions,
     GetTime => super::cross_shard::client_clocks::time,
 }
 

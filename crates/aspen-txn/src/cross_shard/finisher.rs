@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use aspen_core::{Participant, ShardId, TransactionId, WriteError, runtime};
 use aspen_sharding::SHARDS_ASKED_MAX;
+use futures_util::future::join_all;
 use futures_util::stream::{Stream, StreamExt};
 use tokio::sync::Semaphore;
 
-use super::forget_queue::ForgetQueue;
+use super::end_lists::EndLists;
 use super::resolver::Resolver;
 
 /// How many transactions are finished in the background at a time. Beyond that, each caller waits
@@ -21,21 +22,21 @@ const LATE_FINISH: Duration = Duration::from_millis(60);
 /// Finishes transactions, in the background unless there are too many.
 pub(super) struct Finisher<S: ?Sized> {
     resolver: Resolver<S>,
-    forget_queue: ForgetQueue<S>,
+    lists: EndLists<S>,
     permits: Arc<Semaphore>,
 }
 
 impl<S: ?Sized> Clone for Finisher<S> {
     fn clone(&self) -> Self {
-        let (resolver, forget_queue) = (self.resolver.clone(), self.forget_queue.clone());
-        Self { resolver, forget_queue, permits: self.permits.clone() }
+        let (resolver, lists) = (self.resolver.clone(), self.lists.clone());
+        Self { resolver, lists, permits: self.permits.clone() }
     }
 }
 
 impl<S: Participant + ?Sized + 'static> Finisher<S> {
     pub(super) fn new(resolver: Resolver<S>) -> Self {
-        let forget_queue = ForgetQueue::new(resolver.clone());
-        Self { resolver, forget_queue, permits: Arc::new(Semaphore::new(background_max())) }
+        let lists = EndLists::new(resolver.clone());
+        Self { resolver, lists, permits: Arc::new(Semaphore::new(background_max())) }
     }
 
     /// Finishes a committed transaction at its participants. Where that fails, whoever meets its
@@ -46,14 +47,15 @@ impl<S: Participant + ?Sized + 'static> Finisher<S> {
         deciding_shard: ShardId,
         participants: Vec<ShardId>,
     ) {
-        let Self { resolver, forget_queue, .. } = self.clone();
+        let lists = self.lists.clone();
         self.run(async move {
             if runtime::buggify("finish-late") {
                 runtime::sleep(LATE_FINISH).await;
             }
-            let finished = resolver.finish_each(id, &participants, true).await;
+            let finishes = participants.iter().map(|shard| lists.finish(*shard, id));
+            let finished: Result<(), _> = join_all(finishes).await.into_iter().collect();
             match finished {
-                Ok(()) => forget_queue.forget(deciding_shard, id).await,
+                Ok(()) => lists.forget(deciding_shard, id).await,
                 Err(_) => report(id, finished),
             }
         })
@@ -78,7 +80,7 @@ impl<S: Participant + ?Sized + 'static> Finisher<S> {
     /// Waits until nothing runs in the background, and has all records forgotten.
     pub(super) async fn flush(&self) {
         let _ = self.permits.acquire_many(background_max() as u32).await;
-        self.forget_queue.flush().await;
+        self.lists.flush().await;
     }
 
     async fn run(&self, work: impl Future<Output = ()> + Send + 'static) {

@@ -4,9 +4,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use aspen_client::Client;
+use aspen_core::request::commit::TransactionEnd;
 use aspen_core::{
-    ClientRequest, Command, CommitReply, CommitStep, ControlRequest, Key, KeyValueStore, NodeId,
-    Operation, Participant, ShardId, TransactionId, Value, runtime,
+    ClientRequest, Command, CommitReply, CommitStep, Consistency, ControlRequest, Key,
+    KeyValueStore, NodeId, Operation, Participant, ReadRequest, ShardId, TransactionId, Value,
+    runtime,
 };
 use aspen_sharding::{Router, ShardCount};
 use aspen_tests::ProcessCluster;
@@ -57,6 +59,34 @@ async fn process_a_backup_overtakes_overlapping_transactions() {
         }
         backup.await.unwrap().unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_list_finishes_only_the_transactions_of_its_own_ticket() {
+    let (cluster, scoped) = start().await;
+    let clients = [Client::connect(scoped.trim()).await.unwrap(), cluster.client().await];
+    let shards = join_all(clients.iter().map(async |it| it.shard(SHARD).await.unwrap())).await;
+    let (mut ends, mut keys) = (Vec::new(), Vec::new());
+    for shard in &shards {
+        let (id, transaction) = (prepare(1).0, unconditional(put_new_key()));
+        let Operation::Put { key, .. } = &transaction.success[0] else { unreachable!() };
+        keys.push(key.clone());
+        ends.push(TransactionEnd::Finish(id));
+        let (coordinator, lock_ms) = (ShardId::new(1), 5_000);
+        shard
+            .commit_step(CommitStep::Prepare { id, coordinator, lock_ms, transaction })
+            .await
+            .unwrap();
+    }
+    let stored = async || {
+        let request = ReadRequest { keys: keys.clone(), consistency: Consistency::Stale };
+        let values = shards[1].read(request).await.unwrap().values;
+        Vec::from_iter(values.iter().map(Option::is_some))
+    };
+    assert!(shards[0].end_transactions(ends.clone()).await);
+    assert_eq!(stored().await, [true, false]);
+    assert!(shards[1].end_transactions(ends).await);
+    assert_eq!(stored().await, [true, true]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -51,7 +51,8 @@ targets! {
     snapshot::TakeSnapshot => |request| Target::Ranges(&request.ranges);
     commit::ValidateNow => |request| Target::Reads(&request.reads);
     sql::SqlStatement => |_| Target::Sql;
-    snapshot::GetReadableRanges, commit::RenewLocks, health::GetTime => |_| Target::Caller;
+    snapshot::GetReadableRanges, commit::RenewLocks, commit::EndTransactions, health::GetTime
+        => |_| Target::Caller;
     backup::GetBackupJob, credentials::GetCredentialsRevision, credentials::GetCredentials,
     credentials::RestoreCredentials, transfers::GetTransfers, backup::GetAgedTtls
         => |_| Target::Cluster;
