@@ -27,12 +27,18 @@ struct StoredUpkeep {
     /// Revisions with the uptime at which each was current, oldest first.
     samples: VecDeque<(Duration, Revision)>,
     verified_ms: u64,
+    scan_position: Option<Vec<u8>>,
 }
 
 impl Default for UpkeepRecord {
     fn default() -> Self {
         let (samples, verified_ms) = (VecDeque::new(), runtime::unix_time_ms());
-        Self::open(StoredUpkeep { uptime: Duration::ZERO, samples, verified_ms })
+        Self::open(StoredUpkeep {
+            uptime: Duration::ZERO,
+            samples,
+            verified_ms,
+            scan_position: None,
+        })
     }
 }
 
@@ -81,6 +87,16 @@ impl UpkeepRecord {
     /// Tells later processes that the replica is being compared now.
     pub fn note_verified(&self) {
         self.stored.lock().verified_ms = runtime::unix_time_ms();
+    }
+
+    /// Returns how far an unfinished check of the state's pages has come.
+    pub fn scan_position(&self) -> Option<Vec<u8>> {
+        self.stored.lock().scan_position.clone()
+    }
+
+    /// Sets [`UpkeepRecord::scan_position`].
+    pub fn set_scan_position(&self, position: Option<Vec<u8>>) {
+        self.stored.lock().scan_position = position;
     }
 
     /// Returns the contents of the record's file: a checksum, and the record.

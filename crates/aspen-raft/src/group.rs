@@ -428,6 +428,12 @@ impl Group {
         self.replica.digests.digested_ms().unwrap_or(self.replica.upkeep().verified_ms())
     }
 
+    /// Returns whether a check of the only replica was interrupted, and the next will continue it.
+    #[doc(hidden)]
+    pub fn has_unfinished_verification(&self) -> bool {
+        self.replica.upkeep().scan_position().is_some()
+    }
+
     /// Returns whether a comparison found that the replicas differ and none can be overruled.
     pub fn is_disputed(&self) -> bool {
         self.replica.state.is_disputed()

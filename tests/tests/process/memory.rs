@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use aspen_client::Client;
 use aspen_core::{
-    Key, KeyRange, KeyValueStore, ReadError, ScanRequest, SqlQuery, SqlRequest, Value,
+    Key, KeyRange, KeyValueStore, Leases, Operation, ReadError, ScanRequest, SqlQuery, SqlRequest,
+    Transaction, Value, WriteCommand,
 };
 use aspen_tests::{ProcessCluster, skip};
 use futures_util::future::{join, join_all};
@@ -75,6 +76,33 @@ async fn process_a_query_that_needs_too_much_memory_fails_alone() {
     assert!(error.contains("memory_bytes_max"), "{error}");
     query(1).await.unwrap();
     require_within_container(&pid);
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_keys_with_a_ttl_are_refused_when_their_memory_runs_out() {
+    const LEASES_MAX: u64 = (64 << 20) / 256;
+    let mut cluster =
+        ProcessCluster::new(|_| vec!["--memory-bytes-max".into(), (64 << 20).to_string()]);
+    cluster.launch(1).await;
+    let client = cluster.client().await;
+    let put = |number: u64| Operation::PutTtl {
+        key: Key::try_from(format!("{number:06}").as_str()).unwrap(),
+        value: Value::default(),
+        ttl_ms: 3_600_000,
+    };
+    let fill = |batch: u64| {
+        let success = (batch * 4_096..(batch + 1) * 4_096).map(put).collect();
+        client.write(WriteCommand::Transaction(Transaction { success, ..Transaction::default() }))
+    };
+    for batch in 0..LEASES_MAX / 4_096 {
+        fill(batch).await.unwrap();
+    }
+    let refusal = fill(LEASES_MAX).await.unwrap_err().to_string();
+    assert!(refusal.contains("the limit is 262144 (memory_bytes_max)"), "{refusal}");
+    client.grant(None, 60_000).await.expect("locks have a reserve");
+    client.delete(Key::try_from("000000").unwrap()).await.unwrap();
+    client.set(key(0), Value::default()).await.unwrap();
     client.close().await;
 }
 

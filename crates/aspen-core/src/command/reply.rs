@@ -156,8 +156,8 @@ pub enum Rejection {
         /// The id.
         lease: LeaseId,
     },
-    /// The group has reached its limit on leases.
-    #[error("too many leases: the limit is {limit} (LEASE_COUNT_MAX)")]
+    /// The group, or the memory of its leader, has reached its limit on leases.
+    #[error("too many leases: the limit is {limit} ({})", lease_limit_name(*limit))]
     TooManyLeases {
         /// The limit.
         limit: u64,
@@ -211,6 +211,10 @@ pub struct Conflict {
     /// The revision of the key's last change, which is its deletion for a range conflict with a
     /// deleted key. It is 0 if the key itself was read and is now absent.
     pub actual: Revision,
+}
+
+fn lease_limit_name(limit: u64) -> &'static str {
+    if limit == crate::LEASE_COUNT_MAX as u64 { "LEASE_COUNT_MAX" } else { "memory_bytes_max" }
 }
 
 fn of_shard(shard: &Option<ShardId>) -> String {

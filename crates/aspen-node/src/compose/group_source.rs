@@ -57,6 +57,12 @@ pub trait GroupSource: Send + Sync + 'static {
         None
     }
 
+    /// Returns how many leases of all groups together fit into memory, if that is limited.
+    #[doc(hidden)]
+    fn leases_max(&self) -> Option<usize> {
+        None
+    }
+
     /// Gives checksums to the states that are created from now on.
     fn enable_checksums(&self) {}
 

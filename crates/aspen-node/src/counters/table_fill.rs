@@ -28,7 +28,12 @@ impl TableFill {
     }
 }
 
-fn fills(core: &Core) -> [TableFill; 7] {
+/// Returns the number of leases in all of the node's replicas.
+pub(crate) fn leases_in_memory(core: &Core) -> usize {
+    core.host.groups().iter().map(|group| group.state().leases_in_memory()).sum()
+}
+
+fn fills(core: &Core) -> [TableFill; 8] {
     let mut groups = core.host.groups();
     groups.retain(|group| group.leader() == Some(core.node));
     let of_groups = |table, contents, max, count: fn(&Group) -> usize| {
@@ -45,6 +50,12 @@ fn fills(core: &Core) -> [TableFill; 7] {
         of_groups("leases", "leases and keys with a TTL", LEASE_COUNT_MAX, |group| {
             group.lease_count().unwrap_or(0)
         }),
+        of_node(
+            "lease_memory",
+            "leases and keys with a TTL that fit into its memory_bytes_max",
+            core.source.leases_max().unwrap_or(usize::MAX),
+            leases_in_memory(core),
+        ),
         of_groups("pins", "pins", PIN_COUNT_MAX, |group| group.state().pinning_leases().len()),
         of_groups(
             "prepared",
@@ -71,7 +82,7 @@ fn fills(core: &Core) -> [TableFill; 7] {
 
 /// Returns the fill of each table, from 0 to 1, by the table's name.
 #[cfg(not(madsim))]
-pub(crate) fn shares(core: &Core) -> [(&'static str, f64); 7] {
+pub(crate) fn shares(core: &Core) -> [(&'static str, f64); 8] {
     fills(core).map(|fill| (fill.table, fill.share()))
 }
 

@@ -128,8 +128,9 @@ pub(crate) async fn verify_on_schedule(core: Arc<Core>) {
         runtime::sleep(tick.min(every / 2)).await;
         for group in core.host.groups() {
             let (id, registry) = (group.id(), core.registry());
-            let is_due = period(id, group.verified_ms(), every)
-                != period(id, runtime::unix_time_ms(), every);
+            let is_due = group.has_unfinished_verification()
+                || period(id, group.verified_ms(), every)
+                    != period(id, runtime::unix_time_ms(), every);
             let has_files = group.state().checksums().is_some();
             let is_in_use = has_files && registry.era_of(id) == GroupEra::Present;
             let leads = group.leader() == Some(core.node);

@@ -18,6 +18,9 @@ const RESERVED_BYTES: usize = 16 * 1024 * 1024;
 /// applied, so a large budget merely doubles it.
 const ENTRY_BYTES_DEFAULT: usize = 64 * 1024 * 1024;
 
+/// What a lease takes on its leader, which any replica may become.
+const LEASE_BYTES: usize = 256;
+
 /// A node's memory, which is divided again whenever a group opens or closes.
 pub(crate) struct NodeMemory {
     /// `None` derives all sizes from `head_bytes_max`.
@@ -40,6 +43,11 @@ impl NodeMemory {
 
     pub(super) fn entry_bytes(&self) -> usize {
         self.bytes_max.map_or(ENTRY_BYTES_DEFAULT, |bytes| (bytes / 8).min(2 * ENTRY_BYTES_DEFAULT))
+    }
+
+    /// Leases may take as much again as the budget.
+    pub(super) fn leases_max(&self) -> Option<usize> {
+        self.bytes_max.map(|bytes| bytes / LEASE_BYTES)
     }
 
     /// Opens the state of a group, one of `shards`, with memory from the other groups. Blocks.

@@ -219,6 +219,10 @@ impl GroupSource for Storage {
         Some(self.memory.entry_bytes())
     }
 
+    fn leases_max(&self) -> Option<usize> {
+        self.memory.leases_max()
+    }
+
     async fn remove(&self, group: GroupId) {
         GroupSource::close(self, group).await;
         match self.delete(group).await {

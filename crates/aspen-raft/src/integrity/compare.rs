@@ -37,6 +37,9 @@ pub(crate) async fn compare(
     let members = || metrics.voters.iter().chain(&metrics.learners).copied();
     let expect = DigestMessage::Expect { round, pace, version: StateDigest::VERSION };
     let expecting = join_all(members().map(|node| ask(replica, node, &expect))).await;
+    if members().count() == 1 {
+        replica.digests.note_alone(round);
+    }
     let command = ExtendedCommand::Digest { round };
     group.propose_extended(ExtendedProposal { session: None, command }, enabled).await?;
     let waiting = members().zip(expecting).map(|(node, first)| async move {

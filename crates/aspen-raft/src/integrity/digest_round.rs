@@ -77,6 +77,8 @@ struct Rounds {
 struct Round {
     id: u64,
     pace: Pace,
+    /// Whether no other replica's digest is compared with this one.
+    is_alone: bool,
     progress: DigestProgress,
     abandoned_at: Instant,
     /// The unconfirmed copy that the digest is of.
@@ -111,7 +113,8 @@ impl DigestRounds {
             }
             let (progress, current) = (DigestProgress::Expected, &mut self.0.lock().current);
             if current.as_ref().is_none_or(|round| round.id != id) {
-                *current = Some(Round { id, pace, progress, abandoned_at, copy: None });
+                let (is_alone, copy) = (false, None);
+                *current = Some(Round { id, pace, is_alone, progress, abandoned_at, copy });
             }
         }
         let progress = self.with_round(id, |round| {
@@ -124,6 +127,11 @@ impl DigestRounds {
         }
         let lost = "it was reopened, or another comparison has started";
         progress.unwrap_or_else(|| DigestProgress::Failed(lost.to_owned()))
+    }
+
+    /// Lets an expected round in the background continue the scan of an earlier process.
+    pub(crate) fn note_alone(&self, id: u64) {
+        self.with_round(id, |round| round.is_alone = true);
     }
 
     pub(crate) fn digested_ms(&self) -> Option<u64> {
@@ -158,7 +166,9 @@ impl DigestRounds {
         // At the start, or each short-lived process would repeat a comparison that outlasts it.
         state.upkeep().inspect(|upkeep| upkeep.note_verified());
         state.save_upkeep();
+        let resumes = self.with_round(id, |it| it.is_alone && it.pace == Pace::Background);
         let scan = state.begin_digest().await;
+        let scan = if resumes == Some(true) { scan.map(DigestScan::resumable) } else { scan };
         let copy = state.unconfirmed_copy();
         self.with_round(id, |round| (round.progress, round.copy) = (DigestProgress::Running, copy));
         let rounds = Arc::downgrade(self);

@@ -77,11 +77,12 @@ async fn wait_for_tick(group: &Weak<Group>, tick: Instant) -> Option<()> {
     }
 }
 
-/// Stores the upkeep record while revisions age. A process that is killed loses at most half of its
-/// time.
+/// Stores the upkeep record while revisions age or pages are checked. A process that is killed
+/// loses at most half of its time.
 fn save_upkeep_if_due(replica: &Replica, ticks: u64) {
     let is_due = ticks.is_power_of_two() || ticks % SAVE_TICKS == SAVE_TICKS - 1;
-    if is_due && replica.upkeep().has_samples_above(replica.state.horizon()) {
+    let (upkeep, horizon) = (replica.upkeep(), replica.state.horizon());
+    if is_due && (upkeep.has_samples_above(horizon) || upkeep.scan_position().is_some()) {
         replica.state.save_upkeep();
     }
 }

@@ -174,6 +174,12 @@ pub trait StateMachine: Send + Sync + 'static {
         0
     }
 
+    /// Returns how many leases this replica keeps in memory.
+    #[doc(hidden)]
+    fn leases_in_memory(&self) -> usize {
+        0
+    }
+
     /// Returns the lease of each pin, for quotas. The default reports none.
     fn pinning_leases(&self) -> Vec<LeaseId> {
         Vec::new()

@@ -60,7 +60,7 @@ pub(crate) fn admit(core: &Core, command: &Command) -> Result<(), InvalidRequest
 
 /// Locks and queues may, and so may the copies of shards that have used it. Other keys with a TTL
 /// may not.
-fn may_use_lease_reserve(command: &Command) -> bool {
+pub(crate) fn may_use_lease_reserve(command: &Command) -> bool {
     let operations =
         command.transaction().into_iter().flat_map(|it| it.success.iter().chain(&it.failure));
     let mut ttls = operations.filter_map(|operation| match operation {

@@ -1,12 +1,15 @@
 //! The admission of a batch's writes against the node's disk space and memory.
 
+use std::sync::OnceLock;
+
 use aspen_core::memory::{OutOfMemory, RequestMemory, ReservedMemory};
 use aspen_core::{
-    Command, Operation, Proposal, Reply, SCAN_BYTES_MAX, VALUE_BYTES_MAX, WriteError,
+    Command, Operation, Proposal, Rejection, Reply, SCAN_BYTES_MAX, VALUE_BYTES_MAX, WriteError,
 };
 use aspen_raft::Group;
 
 use crate::core::Core;
+use crate::counters::table_fill::leases_in_memory;
 use crate::disk_guard::{Cost, DiskAdmission};
 use crate::service::cross_shard::extended_commits;
 
@@ -18,10 +21,13 @@ pub(super) async fn propose(
 ) -> Vec<Result<Reply, WriteError>> {
     let mut disk = DiskAdmission::new(&core.guard, &core.host, group);
     let (mut reserved, mut refusals) = (Vec::new(), Vec::new());
+    let leases = OnceLock::new();
     for (place, Proposal { command, .. }) in proposals.iter().enumerate() {
-        let admitted = match reserve_for_results(group, command) {
+        let memory = require_memory_for_leases(core, group, command, &leases)
+            .and_then(|()| reserve_for_results(group, command).map_err(WriteError::not_applied));
+        let admitted = match memory {
             Ok(memory) => disk.admit(Cost::of(command)).await.map(|()| reserved.extend(memory)),
-            Err(error) => Err(WriteError::not_applied(error)),
+            Err(error) => Err(error),
         };
         refusals.extend(admitted.err().map(|refusal| (place, refusal)));
     }
@@ -33,6 +39,28 @@ pub(super) async fn propose(
         results.insert(place.min(results.len()), Err(refusal));
     }
     results
+}
+
+/// Refuses new leases once the node's replicas hold as many as fit into its memory. As in a shard's
+/// own table, locks and queues may use a tenth more. `leases` keeps the count for the whole batch.
+fn require_memory_for_leases(
+    core: &Core,
+    group: &Group,
+    command: &Command,
+    leases: &OnceLock<usize>,
+) -> Result<(), WriteError> {
+    let mut operations =
+        command.transaction().into_iter().flat_map(|it| it.success.iter().chain(&it.failure));
+    let adds_lease = matches!(command, Command::GrantLease { .. })
+        || operations.any(|operation| matches!(operation, Operation::PutTtl { .. }));
+    let Some(max) = core.source.leases_max().filter(|_| adds_lease) else { return Ok(()) };
+    let reserve = if extended_commits::may_use_lease_reserve(command) { max / 10 } else { 0 };
+    let is_full = *leases.get_or_init(|| leases_in_memory(core)) >= max + reserve;
+    // A follower's answer is the leader's address.
+    match is_full && group.leader() == Some(core.node) {
+        true => Err(WriteError::not_applied(Rejection::TooManyLeases { limit: max as u64 })),
+        false => Ok(()),
+    }
 }
 
 /// The reads of a transaction are made in `apply`, which cannot refuse them.

@@ -43,6 +43,7 @@ pub(super) struct StateCore {
     /// The number of the resize that has closed the shard.
     pub(super) resize_number: RwLock<Option<u64>>,
     pub(super) is_restoring_whole: AtomicBool,
+    pub(super) lease_count: AtomicUsize,
     /// The revision that readers see.
     pub(super) revisions: watch::Sender<Revision>,
     /// For the component that keeps the deadlines of leases.
@@ -160,7 +161,8 @@ impl StateCore {
     }
 
     /// Notes whether a resize or a restore has closed the shard.
-    pub(super) fn note_resize(&self, group: &GroupState) {
+    pub(super) fn note_leases(&self, group: &GroupState) {
+        self.lease_count.store(group.leases.len(), Ordering::Relaxed);
         *self.resize_number.write() = group.leases.resize_number();
         self.is_restoring_whole.store(group.leases.is_restoring_whole(), Ordering::Release);
     }

@@ -125,7 +125,44 @@ pub(super) struct Scanner {
     sum: u128,
 }
 
+/// A [`Scanner`]'s position, as the upkeep record stores it.
+#[derive(Serialize, Deserialize)]
+struct ScanPosition {
+    sections_done: usize,
+    after: Vec<KeyColumn>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum KeyColumn {
+    Integer(i64),
+    Blob(Vec<u8>),
+}
+
 impl Scanner {
+    fn position(&self) -> Option<Vec<u8>> {
+        let column = |value: &Value| match value {
+            Value::Integer(number) => Some(KeyColumn::Integer(*number)),
+            Value::Blob(bytes) => Some(KeyColumn::Blob(bytes.clone())),
+            _ => None,
+        };
+        let after = self.after.iter().map(column).collect::<Option<_>>()?;
+        let sections_done = SECTIONS.len() - self.sections.len();
+        codec::encode(&ScanPosition { sections_done, after }).ok().map(Vec::from)
+    }
+
+    /// Skips the rows up to a position, unless it does not fit this version's sections.
+    fn skip_to(&mut self, position: &[u8]) {
+        let Ok(ScanPosition { sections_done, after }) = codec::decode(position) else { return };
+        let sections = SECTIONS.get(sections_done..).unwrap_or_default();
+        if sections.first().is_some_and(|section| section.key.len() == after.len()) {
+            let value = |column| match column {
+                KeyColumn::Integer(number) => Value::Integer(number),
+                KeyColumn::Blob(bytes) => Value::Blob(bytes),
+            };
+            (self.sections, self.after) = (sections, after.into_iter().map(value).collect());
+        }
+    }
+
     /// Fixes the state that the body has now.
     fn begin(core: &StateCore) -> Result<Self, StateError> {
         let _permit = core.connections.permit()?;
@@ -256,11 +293,20 @@ pub struct DigestScan {
     scanner: Option<Scanner>,
     core: Arc<StateCore>,
     is_urgent: bool,
+    is_resumable: bool,
 }
 
 impl DigestScan {
     fn new(core: Arc<StateCore>, pending: oneshot::Receiver<Result<Scanner, StateError>>) -> Self {
-        Self { pending: Some(pending), scanner: None, core, is_urgent: false }
+        Self { pending: Some(pending), scanner: None, core, is_urgent: false, is_resumable: false }
+    }
+
+    /// Makes the scan continue one that an earlier process left unfinished. It then only checks
+    /// pages, and its digest cannot be compared.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn resumable(self) -> Self {
+        Self { is_resumable: true, ..self }
     }
 
     /// Hashes the next rows, and returns the digest after the last ones.
@@ -269,7 +315,9 @@ impl DigestScan {
     /// `Corrupt` if the state is damaged. The scan cannot continue after an error.
     pub async fn step(&mut self) -> Result<Option<StateDigest>, StateError> {
         if let Some(pending) = self.pending.take() {
-            self.scanner = Some(pending.await.map_err(|_| stopped())??);
+            let scanner = self.scanner.insert(pending.await.map_err(|_| stopped())??);
+            let position = self.core.upkeep.scan_position().filter(|_| self.is_resumable);
+            position.inspect(|position| scanner.skip_to(position));
         }
         let (mut scanner, core) = (self.scanner.take().ok_or_else(stopped)?, self.core.clone());
         let step = move || {
@@ -284,6 +332,8 @@ impl DigestScan {
         let digest;
         (self.scanner, self.is_urgent, digest) =
             runtime::spawn_blocking(step).await.unwrap_or_else(broken_task)?;
+        let unfinished = self.scanner.as_ref().filter(|_| self.is_resumable);
+        self.core.upkeep.set_scan_position(unfinished.and_then(Scanner::position));
         Ok(digest)
     }
 

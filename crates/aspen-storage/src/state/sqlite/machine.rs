@@ -150,6 +150,10 @@ impl StateMachine for SqliteStateMachine {
         self.core.prepared.load(Ordering::Acquire)
     }
 
+    fn leases_in_memory(&self) -> usize {
+        self.core.lease_count.load(Ordering::Relaxed)
+    }
+
     fn pinning_leases(&self) -> Vec<LeaseId> {
         self.core.head.read().registers.pins.iter().map(|(_, lease)| lease).collect()
     }

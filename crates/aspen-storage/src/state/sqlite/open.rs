@@ -72,6 +72,7 @@ pub(super) fn open(
     let locks = group_state.transactions.locks().clone();
     let resize_number = RwLock::new(group_state.leases.resize_number());
     let is_restoring_whole = AtomicBool::new(group_state.leases.is_restoring_whole());
+    let lease_count = group_state.leases.len().into();
     let applier = Applier::new(group_state, registers.applied.clone(), reader);
     let revisions = watch::Sender::new(registers.revision);
     let prepared = AtomicUsize::new(locks.len());
@@ -90,6 +91,7 @@ pub(super) fn open(
         prepared,
         resize_number,
         is_restoring_whole,
+        lease_count,
         revisions,
         leases: LeaseFeed::default(),
         progress: watch::Sender::new(FlushProgress {

@@ -134,7 +134,7 @@ impl Applier {
     fn publish(&mut self, core: &StateCore) -> bool {
         let leases = self.group.leases.take_changes();
         if !leases.is_empty() {
-            core.note_resize(&self.group);
+            core.note_leases(&self.group);
         }
         let mut head = core.head.write();
         head.trim_blocks();

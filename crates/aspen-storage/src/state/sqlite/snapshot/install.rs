@@ -144,7 +144,7 @@ fn switch(core: &StateCore, writer: &mut Option<Connection>, new: u64) -> Result
         *head = Head::new(opened.registers.clone(), locks, new, core.format(), limits);
         core.count_prepared(&head);
         drop(head);
-        core.note_resize(&opened.group);
+        core.note_leases(&opened.group);
         applier.replace(opened.group, opened.registers.applied, opened.applier);
         core.leases.replaced();
         core.announce_revision();

@@ -162,6 +162,26 @@ async fn a_key_that_returns_after_its_deletion_was_compacted_is_no_difference() 
 }
 
 #[tokio::test]
+async fn a_resumable_scan_ends_although_each_process_takes_only_one_step() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = open(dir.path());
+    let large = |number| Operation::put(key(number), Value::new(vec![1; 100_000]).unwrap());
+    machine.apply(vec![entry(1, vec![transaction((0..20).map(large).collect())])]).await.unwrap();
+    let expected = digest(&machine).await;
+    machine.close().await.unwrap();
+    drop(machine);
+    let mut have_ended = Vec::new();
+    for _ in 0..5 {
+        let machine = open(dir.path());
+        let step = machine.begin_digest().await.unwrap().resumable().step().await.unwrap();
+        have_ended.push(step.is_some());
+        machine.close().await.unwrap();
+    }
+    assert_eq!(have_ended, [false, false, false, true, false]);
+    assert_eq!(digest(&open(dir.path())).await, expected, "a comparison reads all rows");
+}
+
+#[tokio::test]
 async fn a_scan_of_several_steps_sees_one_index_and_every_row() {
     let dir = tempfile::tempdir().unwrap();
     let machine = open_without_checksums(dir.path());
