@@ -219,7 +219,7 @@ impl RaftHost {
     /// time.
     #[doc(hidden)]
     pub fn write_pacing(&self) -> Duration {
-        self.saturation.entry_wait().unwrap_or_default()
+        self.saturation.shortage().map_or(Duration::ZERO, |it| it.entry_wait)
     }
 
     /// Says whether the disk is too full for puts. If so, nodes with room get the leadership.

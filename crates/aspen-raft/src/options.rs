@@ -54,7 +54,7 @@ pub struct RaftOptions {
     /// How many entries of one group may be under way at once. More hides the time that a round
     /// trip and a sync take; fewer makes larger, cheaper entries. Beyond four, entries start a
     /// millisecond apart, and only while less than 32 MiB is under way. On a fast link, a partly
-    /// filled entry of many writes waits for the earlier ones.
+    /// filled entry of many calls waits for the earlier ones.
     pub batches_in_flight_max: usize,
     /// How long superseded versions of keys stay readable. Longer serves later readers and
     /// watchers; shorter keeps files small.

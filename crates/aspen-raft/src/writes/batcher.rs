@@ -40,7 +40,7 @@ const EAGER_ENTRIES: usize = 4;
 const ENTRY_WINDOW_BYTES: usize = 32 * 1024 * 1024;
 
 /// An entry of this size gains little from waiting for those in flight.
-const FILLED_PROPOSALS: usize = 64;
+const FILLED_PROPOSALS: usize = 32;
 const FILLED_BYTES: usize = 64 * 1024;
 
 /// How long after the last entry a partly filled one starts anyway, as when a link has just become
@@ -57,21 +57,30 @@ struct BatchCaller {
 /// The size of an entry, or of several.
 #[derive(Clone, Copy, Default)]
 struct EntrySize {
+    calls: usize,
     count: usize,
     len_bytes: usize,
 }
 
 impl EntrySize {
     fn of(waiting: &WaitingProposals) -> Self {
-        Self { count: waiting.count(), len_bytes: waiting.len_bytes }
+        Self { calls: 1, count: waiting.count(), len_bytes: waiting.len_bytes }
     }
 
     fn plus(self, other: Self) -> Self {
-        Self { count: self.count + other.count, len_bytes: self.len_bytes + other.len_bytes }
+        Self {
+            calls: self.calls + other.calls,
+            count: self.count + other.count,
+            len_bytes: self.len_bytes + other.len_bytes,
+        }
     }
 
     fn minus(self, part: Self) -> Self {
-        Self { count: self.count - part.count, len_bytes: self.len_bytes - part.len_bytes }
+        Self {
+            calls: self.calls - part.calls,
+            count: self.count - part.count,
+            len_bytes: self.len_bytes - part.len_bytes,
+        }
     }
 }
 
@@ -159,15 +168,17 @@ impl Batcher {
 
     /// Returns until when the next entry waits for those in flight, to fill up meanwhile.
     fn fills_until(&self) -> Option<Instant> {
-        let (held, in_flight) = (self.held_size, self.in_flight_size.count);
+        let (held, all) = (self.held_size, self.held_size.plus(self.in_flight_size));
         let filled = FILLED_PROPOSALS.min(self.replica.options.batch_proposals_max);
-        let waits = in_flight > 0
+        let waits = self.in_flight_size.calls > 0
             && held.count < filled
             && held.len_bytes < FILLED_BYTES
             && self.replica.group != GroupId::META
-            && self
-                .entry_times
-                .should_wait(in_flight + held.count, self.replica.saturation.entry_wait());
+            && self.entry_times.should_wait(
+                all.calls,
+                all.count,
+                self.replica.saturation.shortage(),
+            );
         waits.then(|| self.gathered_at + FILL_TIME_MAX)
     }
 

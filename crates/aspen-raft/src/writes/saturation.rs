@@ -1,7 +1,7 @@
 //! Measurement of how long a node's tasks wait for a CPU while many writes are in flight.
 
 use std::sync::Weak;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use aspen_core::runtime;
@@ -32,18 +32,30 @@ const ENTRY_WAIT_MIN: Duration = Duration::from_millis(2);
 /// A simulation has no scheduling delay, so it forces this wait.
 const SIMULATED_ENTRY_WAIT: Duration = Duration::from_millis(100);
 
-/// A node's average scheduling delay, in microseconds.
 #[derive(Debug, Default)]
-pub(crate) struct Saturation(AtomicU64);
+pub(crate) struct Saturation {
+    /// The average scheduling delay.
+    delay_us: AtomicU64,
+    is_shared: AtomicBool,
+}
+
+/// A node's shortage of CPU time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CpuShortage {
+    /// How long an entry waits for the CPU.
+    pub(crate) entry_wait: Duration,
+    /// Whether other groups can use the time that one leaves.
+    pub(crate) is_shared: bool,
+}
 
 impl Saturation {
-    /// Returns how long an entry waits for the CPU, if the node is short of it.
-    pub(crate) fn entry_wait(&self) -> Option<Duration> {
+    pub(crate) fn shortage(&self) -> Option<CpuShortage> {
         if runtime::buggify("raft-node-busy") {
-            return Some(SIMULATED_ENTRY_WAIT);
+            return Some(CpuShortage { entry_wait: SIMULATED_ENTRY_WAIT, is_shared: true });
         }
-        let wait = Duration::from_micros(self.0.load(Relaxed)) * DELAYS_PER_ENTRY;
-        (wait >= ENTRY_WAIT_MIN).then_some(wait)
+        let entry_wait = Duration::from_micros(self.delay_us.load(Relaxed)) * DELAYS_PER_ENTRY;
+        let is_shared = self.is_shared.load(Relaxed);
+        (entry_wait >= ENTRY_WAIT_MIN).then_some(CpuShortage { entry_wait, is_shared })
     }
 }
 
@@ -60,12 +72,15 @@ pub(crate) async fn measure(host: Weak<RaftHost>, timer: SharedTimer, heartbeat:
         runtime::sleep_until(due).await;
         let late = runtime::now().saturating_duration_since(due + TIMER_SLACK);
         let Some(host) = host.upgrade() else { return };
-        let proposals: usize = host.groups().iter().map(|it| it.proposals_in_flight()).sum();
-        let is_sampled = proposals >= SHARING_PROPOSALS_MIN;
+        let proposals = host.groups().into_iter().map(|group| group.proposals_in_flight());
+        let (total, most) =
+            proposals.fold((0, 0), |(total, most), count| (total + count, count.max(most)));
+        let is_sampled = total >= SHARING_PROPOSALS_MIN;
+        host.saturation.is_shared.store(is_sampled && total - most >= total / 8, Relaxed);
         let delay = if is_sampled { late + run_queue_time().await } else { Duration::ZERO };
         average =
             (average * (AVERAGED_SAMPLES - 1) + delay.min(SAMPLED_DELAY_MAX)) / AVERAGED_SAMPLES;
-        host.saturation.0.store(average.as_micros() as u64, Relaxed);
+        host.saturation.delay_us.store(average.as_micros() as u64, Relaxed);
     }
 }
 

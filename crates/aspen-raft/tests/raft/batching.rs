@@ -9,10 +9,10 @@ use futures_util::future::join_all;
 use crate::cluster::*;
 
 const MS: Duration = Duration::from_millis(1);
-const CALLS: u32 = 40;
+const STEPS: u32 = 40;
 
-/// Makes a call of `writes` each millisecond. Returns the entries, and the slowest call's time.
-async fn stream(round_trip: Duration, writes: usize) -> (u64, Duration) {
+/// Makes `calls` of `writes` each millisecond. Returns the entries, and the slowest call's time.
+async fn stream(round_trip: Duration, calls: u32, writes: usize) -> (u64, Duration) {
     let cluster = Cluster::new(3, RaftOptions::default()).await;
     cluster.network.set_delay(round_trip);
     cluster.converge().await;
@@ -20,29 +20,33 @@ async fn stream(round_trip: Duration, writes: usize) -> (u64, Duration) {
     write(&leader, put("k", "first")).await.unwrap();
     let applied = || leader.metrics().applied.unwrap().get();
     let (before, leader) = (applied(), &leader);
-    let call = |number| async move {
-        runtime::sleep(number * MS).await;
+    let call = |number: u32| async move {
+        runtime::sleep((number / calls + 1) * MS).await;
         let began = runtime::now();
         let replies = leader.propose(vec![put("k", "v"); writes]).await;
         assert!(replies.iter().all(Result::is_ok), "{replies:?}");
         runtime::elapsed(began)
     };
-    let slowest = join_all((1..=CALLS).map(call)).await.into_iter().max().unwrap();
+    let slowest = join_all((0..STEPS * calls).map(call)).await.into_iter().max().unwrap();
     cluster.converge().await;
     (applied() - before, slowest)
 }
 
 #[tokio::test(start_paused = true)]
-async fn on_a_fast_link_only_partly_filled_entries_of_many_writes_wait() {
-    let (entries, slowest) = stream(2 * MS, 10).await;
-    assert!(entries <= u64::from(CALLS / 2 + 1) && slowest <= 4 * MS, "{entries}, {slowest:?}");
-    for writes in [1, 64] {
-        assert_eq!(stream(2 * MS, writes).await, (CALLS.into(), 2 * MS), "{writes}");
+async fn on_a_fast_link_only_partly_filled_entries_of_many_calls_wait() {
+    let (entries, slowest) = stream(2 * MS, 5, 2).await;
+    assert!(entries <= u64::from(STEPS / 2 + 1) && slowest <= 4 * MS, "{entries}, {slowest:?}");
+    for (calls, writes) in [(3, 1), (1, 10), (4, 8)] {
+        assert_eq!(
+            stream(2 * MS, calls, writes).await,
+            (STEPS.into(), 2 * MS),
+            "{calls} of {writes}"
+        );
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn on_a_slow_link_no_write_waits_for_an_earlier_round_trip() {
-    let (_, slowest) = stream(20 * MS, 10).await;
+    let (_, slowest) = stream(20 * MS, 5, 2).await;
     assert!(slowest <= 21 * MS, "{slowest:?}");
 }
