@@ -1,4 +1,4 @@
-//! Whether a group's next entry should wait for the one in flight.
+//! Recent times of a group's entries, which decide whether the next waits for the one in flight.
 //!
 //! An entry costs as much CPU time as several puts, so on a fast link a partly filled one waits and
 //! fills up. On a slow link or disk that would double a write's latency. An entry's time includes

@@ -160,7 +160,7 @@ impl StateCore {
         self.prepared.store(head.locks.len(), Ordering::Release);
     }
 
-    /// Notes whether a resize or a restore has closed the shard.
+    /// Notes the number of leases, and whether a resize or a restore has closed the shard.
     pub(super) fn note_leases(&self, group: &GroupState) {
         self.lease_count.store(group.leases.len(), Ordering::Relaxed);
         *self.resize_number.write() = group.leases.resize_number();

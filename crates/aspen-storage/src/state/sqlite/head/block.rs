@@ -78,9 +78,13 @@ impl Block {
         self.places.len()
     }
 
+    /// Includes a third more for the allocator's rounding and free pages, which are large for
+    /// blocks of many sizes that come and go.
     pub(crate) fn memory_bytes(&self) -> usize {
         let rows = size_of_val(&*self.places) + size_of_val(&*self.counters);
-        self.data.len() + rows + self.end.as_ref().map_or(0, Bytes::len) + BLOCK_OVERHEAD_BYTES
+        (self.data.len() + rows) * 4 / 3
+            + self.end.as_ref().map_or(0, Bytes::len)
+            + BLOCK_OVERHEAD_BYTES
     }
 
     pub(crate) fn ends_after(&self, key: &[u8]) -> bool {
