@@ -8,7 +8,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use aspen_core::capability::Capability;
-use aspen_core::{Proposal, ReadError, Transaction, WriteError, WriteFailure, runtime};
+use aspen_core::{Proposal, ReadError, WriteError, WriteFailure, runtime};
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 
 use super::clock::{LeaseKeeper, leading};
@@ -123,8 +123,7 @@ pub(crate) async fn start_for(
     proposer: &Proposer,
     command: &ExtendedCommand,
 ) -> Result<(), WriteError> {
-    let needs_clock = command.transaction().and_then(Transaction::tagged_ttl).is_some();
-    if needs_clock && !is_started(keeper) {
+    if command.tagged_ttl().is_some() && !is_started(keeper) {
         start(keeper, proposer).await.map_err(WriteError::not_applied)?;
     }
     Ok(())

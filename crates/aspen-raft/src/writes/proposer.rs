@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use aspen_core::trace::{Stage, Timeline};
 use aspen_core::{
-    InvalidRequest, Proposal, ProposalBatch, Reply, TRANSACTION_BYTES_MAX, Transaction, WriteError,
+    InvalidRequest, Proposal, ProposalBatch, Reply, TRANSACTION_BYTES_MAX, WriteError,
     WriteFailure, codec, runtime,
 };
 use aspen_storage::state::apply::{ExtendedProposal, LogBatch};
@@ -60,8 +60,7 @@ impl Proposer {
     ) -> Result<Reply, WriteError> {
         let encoded = codec::encode(&proposal.command);
         let len = encoded.map_err(|error| InvalidRequest::new(error.to_string()))?.len();
-        // A transaction's limit does not count its framing.
-        let counted = proposal.command.transaction().map_or(len, Transaction::len_bytes);
+        let counted = proposal.command.carried_bytes().unwrap_or(len);
         InvalidRequest::check_limit("TRANSACTION_BYTES_MAX", TRANSACTION_BYTES_MAX, counted)?;
         let (began, permit) = (runtime::now(), self.admit(1)?);
         Timeline::enter_current(Stage::Propose);

@@ -1,8 +1,10 @@
 //! Extended commands: gated by their capability, batched with other commands, and applied once.
 
 use aspen_core::capability::Capabilities;
+use aspen_core::expiry::KeyTtl;
 use aspen_core::{
-    Applied, ClientId, Command, LeaseId, Proposal, Reply, Revision, SessionStamp, WriteError,
+    Applied, ClientId, Command, Key, KeyValue, LeaseId, LoadEntry, LoadId, LoadStep, Proposal,
+    Reply, Revision, SessionStamp, Value, WriteError,
 };
 use aspen_raft::Group;
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
@@ -38,6 +40,31 @@ async fn a_grant_from_the_reserve_gets_a_drawn_id() {
         ExtendedProposal { session: None, command: ExtendedCommand::UseLeaseReserve(grant) };
     let reply = cluster.group(1).propose_extended(proposal, &Capabilities::supported()).await;
     assert!(matches!(reply, Ok(Reply::LeaseGranted { .. })), "{reply:?}");
+}
+
+/// Without the clock, the shard would reject the TTL for good, and a resize would never end.
+#[tokio::test]
+async fn a_load_from_the_reserve_needs_the_ttl_clock_for_an_aged_ttl() {
+    let cluster = Cluster::new(1, patient()).await;
+    cluster.put("k", "v").await;
+    let (key, value, revision) =
+        (Key::try_from("aged").unwrap(), Value::default(), Revision::new(1));
+    let entry = KeyValue {
+        key,
+        value,
+        version: 1,
+        create_revision: revision,
+        mod_revision: revision,
+        lease: None,
+    };
+    let ttl_ms = Some(KeyTtl::Aged { ttl_ms: 60_000, remaining_ms: 30_000 }.encode());
+    let entries = vec![LoadEntry::Put { entry, ttl_ms }];
+    let step = LoadStep::Add { load: LoadId::new(1), leases: Vec::new(), entries };
+    let command = ExtendedCommand::UseLeaseReserve(Command::Load(step));
+    let proposal = ExtendedProposal { session: None, command };
+    let reply = cluster.group(1).propose_extended(proposal, &Capabilities::supported()).await;
+    // This group has no registry that would let it start the clock.
+    assert!(reply.unwrap_err().to_string().contains("needs `ttl-clock`"));
 }
 
 /// On one thread, all of the proposals wait for the same entry.

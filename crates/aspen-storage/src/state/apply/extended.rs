@@ -93,12 +93,29 @@ impl ExtendedCommand {
     }
 
     /// Returns the transaction that the command carries.
-    #[doc(hidden)]
-    pub fn transaction(&self) -> Option<&Transaction> {
+    pub(crate) fn transaction(&self) -> Option<&Transaction> {
         match self {
             Self::LockRanges(step) => step.transaction(),
             Self::UseLeaseReserve(command) => command.transaction(),
             _ => None,
+        }
+    }
+
+    /// See [`Command::tagged_ttl`].
+    #[doc(hidden)]
+    pub fn tagged_ttl(&self) -> Option<u64> {
+        match self {
+            Self::UseLeaseReserve(command) => command.tagged_ttl(),
+            _ => self.transaction()?.tagged_ttl(),
+        }
+    }
+
+    /// Returns the bytes of the transaction or the load that the command carries, without framing.
+    #[doc(hidden)]
+    pub fn carried_bytes(&self) -> Option<usize> {
+        match self {
+            Self::UseLeaseReserve(Command::Load(step)) => Some(step.len_bytes()),
+            _ => self.transaction().map(Transaction::len_bytes),
         }
     }
 
