@@ -10,6 +10,8 @@ use aspen_core::{
 use aspen_tests::{ProcessCluster, skip};
 use futures_util::future::{join, join_all};
 
+use crate::shell::{aspen, output};
+
 const CONTAINER_BYTES: u64 = 512 << 20;
 const VALUES: u64 = 80;
 
@@ -101,6 +103,8 @@ async fn process_keys_with_a_ttl_are_refused_when_their_memory_runs_out() {
     let refusal = fill(LEASES_MAX).await.unwrap_err().to_string();
     assert!(refusal.contains("the limit is 262144 (memory_bytes_max)"), "{refusal}");
     client.grant(None, 60_000).await.expect("locks have a reserve");
+    output(&mut aspen(&cluster.ticket(), "shard resize 2 --rate 0")).unwrap();
+    client.grant(None, 60_000).await.expect("the old shard's leases do not count");
     client.delete(Key::try_from("000000").unwrap()).await.unwrap();
     client.set(key(0), Value::default()).await.unwrap();
     client.close().await;

@@ -6,6 +6,7 @@ use aspen_net::CLIENT_CONNECTIONS_MAX;
 use aspen_raft::Group;
 
 use crate::core::Core;
+use crate::registry::GroupEra;
 use crate::service::access::tickets::NAMED_TICKETS_MAX;
 use crate::watches::{WATCH_SESSIONS_MAX, WATCHES_MAX};
 
@@ -28,9 +29,12 @@ impl TableFill {
     }
 }
 
-/// Returns the number of leases in all of the node's replicas.
+/// Returns the number of leases in the node's replicas. A resize's copies do not count, or it would
+/// use up the room of locks.
 pub(crate) fn leases_in_memory(core: &Core) -> usize {
-    core.host.groups().iter().map(|group| group.state().leases_in_memory()).sum()
+    let (groups, registry) = (core.host.groups(), core.registry());
+    let present = groups.iter().filter(|it| registry.era_of(it.id()) == GroupEra::Present);
+    present.map(|group| group.state().leases_in_memory()).sum()
 }
 
 fn fills(core: &Core) -> [TableFill; 8] {

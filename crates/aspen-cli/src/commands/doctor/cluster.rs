@@ -71,7 +71,8 @@ fn sickness((ailment, problem): (&Ailment, String)) -> Finding {
         Ailment::CERTIFICATE => ("certificate", "renew the file; no restart is needed"),
         Ailment::TABLE_FILLING => (
             "table_filling",
-            "more are refused at the limit; keep fewer or for less time, or add shards or nodes",
+            "more are refused at the limit; keep fewer or for less time, or else raise the setting \
+             that is named, or add shards or nodes if none is",
         ),
         Ailment::MIGRATION_BLOCKED => {
             ("migration_blocked", "the replica keeps serving; make room for a copy of its state")
