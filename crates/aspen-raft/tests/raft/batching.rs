@@ -18,7 +18,7 @@ const STEPS: u32 = 40;
 async fn open_data_group(cluster: &Cluster, dir: &Path) -> Arc<Group> {
     let (id, mut groups) = (GroupId::ETCD, Vec::new());
     for node in 1..=3 {
-        let state = MemoryStateMachine::open(&MemoryDisk::new(id, &dir.join(node.to_string())));
+        let state = MemoryStateMachine::open(&MemoryDisk::new(id, dir.join(node.to_string())));
         let log = MemoryLogStore::new().group(id);
         groups.push(cluster.host(node).open_group(id, log, state).await.unwrap());
     }
