@@ -132,7 +132,9 @@ impl Comparison {
             turns.sort_by(|one, other| one[column].total_cmp(&other[column]));
             turns[TURNS / 2][column]
         });
-        println!("{row:16} {ours:>10.2} {theirs:>10.2} {ratio:>6.2}");
+        // The turns are now sorted by their ratio.
+        let (least, most) = (turns[0][2], turns[TURNS - 1][2]);
+        println!("{row:16} {ours:>10.2} {theirs:>10.2} {ratio:>6.2} ({least:.2}-{most:.2})");
         Ok(())
     }
 

@@ -39,8 +39,11 @@ def microseconds(call: Callable[[], object]) -> float:
 
 def compare(name: str, calls: dict[str, Callable[[], object]]) -> None:
     rounds = [[microseconds(call) for call in calls.values()] for _ in range(3)]
-    medians = [statistics.median(times) for times in zip(*rounds, strict=True)]
-    print(f"{name:28}", *(f"{who} {us:8.0f} µs" for who, us in zip(calls, medians, strict=True)))
+    cells = [
+        f"{who} {statistics.median(times):6.0f} µs ({min(times):.0f}-{max(times):.0f})"
+        for who, times in zip(calls, zip(*rounds, strict=True), strict=True)
+    ]
+    print(f"{name:28}", *cells)
 
 
 def main(count: int) -> None:

@@ -34,7 +34,9 @@ def make_keys(count: int) -> list[bytes]:
 
 def report(name: str, unit: str, peer: str, rounds: Sequence[Sequence[float]]) -> None:
     ours, theirs = map(median, zip(*rounds, strict=True))
-    print(f"{name:12} Aspen {ours:9.1f}  {peer:7} {theirs:9.1f} {unit:3} ratio {ours / theirs:.2f}")
+    ratios = [aspen / other for aspen, other in rounds]
+    ratio = f"{median(ratios):.2f} ({min(ratios):.2f}-{max(ratios):.2f})"
+    print(f"{name:12} Aspen {ours:9.1f}  {peer:7} {theirs:9.1f} {unit:3} ratio {ratio}")
 
 
 def micros_each(operation: Callable[[bytes], object], keys: list[bytes]) -> float:
