@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 
-use super::views::{VIEWS, Views};
+use super::views::{DEFINED_TABLE, VIEWS, Views};
 
 /// SQLite's tables that are functions of their arguments.
 const TABLE_FUNCTIONS: [&str; 4] = ["json_each", "json_tree", "jsonb_each", "jsonb_tree"];
@@ -176,6 +176,7 @@ pub(super) fn authorizer(
 fn refusal(views: &Views, asked: &AuthContext<'_>) -> Option<String> {
     match asked.action {
         AuthAction::Select | AuthAction::Recursive => None,
+        AuthAction::Read { table_name: DEFINED_TABLE, .. } => None,
         AuthAction::Read { table_name, column_name } => {
             if !column_name.is_empty() {
                 views.note_column();
@@ -184,7 +185,7 @@ fn refusal(views: &Views, asked: &AuthContext<'_>) -> Option<String> {
             let readable = VIEWS.contains(&table_name)
                 || TABLE_FUNCTIONS.contains(&table_name)
                 || views.is_inner(table_name)
-|| views.named.iter().any(|name| name == table_name)
+                || views.named.iter().any(|name| name == table_name)
                 // SQLite reports a table expression of which no column is used this way.
                 || column_name.is_empty() && !views.is_table(table_name);
             (!readable && !by_us).then(|| {

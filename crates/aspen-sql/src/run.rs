@@ -6,6 +6,7 @@ use aspen_core::{
 };
 use bytes::Bytes;
 use rusqlite::config::DbConfig;
+use rusqlite::hooks::{AuthContext, Authorization};
 use rusqlite::limits::Limit;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Error, Row, Statement};
@@ -87,25 +88,31 @@ pub(super) struct CompileError {
     offset: i32,
 }
 
-impl CompileError {
-    /// Compiles a query without running it.
-    pub(super) fn of(
-        (mut connection, views): (Connection, Views),
-        query: &str,
-        stop: &StopSignal,
-    ) -> Result<Option<Self>, SqlError> {
-        if stop.is_due() {
-            return Err(stop.error());
-        }
-        // Some pragmas take effect when they are prepared.
-        guard(&mut connection, views, &Refused::default(), stop).map_err(store_error)?;
-        Ok(match connection.prepare(query) {
-            Err(Error::SqliteFailure(_, Some(message))) => Some(Self { message, offset: 0 }),
-            Err(Error::SqlInputError { msg, offset, .. }) => Some(Self { message: msg, offset }),
-            _ => None,
-        })
+/// Compiles a query without running it, and returns the names of its columns. The connection stays
+/// as it was.
+pub(super) fn compile(
+    (connection, views): &mut (Connection, Views),
+    query: &str,
+    stop: &StopSignal,
+) -> Result<Result<Vec<String>, CompileError>, SqlError> {
+    if stop.is_due() {
+        return Err(stop.error());
     }
+    // Some pragmas take effect when they are prepared.
+    guard(connection, views.clone(), &Refused::default(), stop).map_err(store_error)?;
+    let compiled = match connection.prepare(query) {
+        Ok(statement) => Ok(statement.column_names().map(ToOwned::to_owned).collect()),
+        Err(Error::SqliteFailure(_, Some(message))) => Err(CompileError { message, offset: 0 }),
+        Err(Error::SqlInputError { msg, offset, .. }) => Err(CompileError { message: msg, offset }),
+        // Running the query reports any other error.
+        Err(_) => Ok(Vec::new()),
+    };
+    connection.authorizer(None::<fn(AuthContext<'_>) -> Authorization>).map_err(store_error)?;
+    views.forget_columns();
+    Ok(compiled)
+}
 
+impl CompileError {
     pub(super) fn missing_table(&self) -> Option<&str> {
         self.message.strip_prefix("no such table: ")
     }

@@ -15,7 +15,12 @@ use rusqlite::Connection;
 /// The views that queries name.
 pub(super) const VIEWS: [&str; 4] = ["kv", "kv_raw", "kv_history", "kv_state"];
 
+/// The name in a virtual table's definition. SQLite declares a table at its first use, and reports
+/// the columns of its primary key as read under this name.
+pub(super) const DEFINED_TABLE: &str = "aspen definition";
+
 /// The names that a connection may select from, and those that it must not.
+#[derive(Clone)]
 pub struct Views {
     /// The random end of the inner views' names, after the name of the public view.
     suffix: String,
@@ -30,7 +35,8 @@ pub struct Views {
 impl Views {
     /// Creates the views. In `definitions`, the inner ones end in `{suffix}`.
     pub fn create(connection: &Connection, definitions: &str) -> rusqlite::Result<Self> {
-        let views = none(connection)?;
+        let mut views = none(connection)?;
+        views.tables.extend(names(connection, "SELECT name FROM main.sqlite_schema")?);
         connection.execute_batch(&definitions.replace("{suffix}", &views.suffix))?;
         Ok(views)
     }
@@ -38,6 +44,10 @@ impl Views {
     /// Notes that the query uses a column.
     pub(super) fn note_column(&self) {
         self.uses_columns.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn forget_columns(&self) {
+        self.uses_columns.store(false, Ordering::Relaxed);
     }
 
     /// Whether the query uses columns. That is known once its names are resolved.
@@ -58,14 +68,9 @@ impl Views {
     }
 }
 
-/// The names of a connection without views.
+/// The names of a connection without tables and views.
 pub(super) fn none(connection: &Connection) -> rusqlite::Result<Views> {
-    let select = "SELECT lower(name) FROM main.sqlite_schema \
-                  UNION SELECT lower(name) FROM pragma_module_list";
-    let tables = connection
-        .prepare(select)?
-        .query_map([], |row| row.get(0))?
-        .collect::<rusqlite::Result<_>>()?;
+    let tables = names(connection, "PRAGMA module_list")?;
     let drawn = runtime::random_bytes::<16>().map(|byte| format!("{byte:02x}")).concat();
     Ok(Views {
         suffix: format!("_{drawn}"),
@@ -73,4 +78,9 @@ pub(super) fn none(connection: &Connection) -> rusqlite::Result<Views> {
         named: Vec::new(),
         uses_columns: Arc::default(),
     })
+}
+
+fn names(connection: &Connection, query: &str) -> rusqlite::Result<BTreeSet<String>> {
+    let lowercase = |row: &rusqlite::Row<'_>| Ok(row.get::<_, String>(0)?.to_ascii_lowercase());
+    connection.prepare(query)?.query_map([], lowercase)?.collect()
 }

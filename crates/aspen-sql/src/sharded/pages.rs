@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use aspen_core::{
     Consistency, KeyRange, KeyValue, Revision, SCAN_RESULTS_MAX, ScanRequest, ShardId, SqlError,
-    runtime,
 };
 use tokio::sync::mpsc;
 
@@ -107,8 +106,7 @@ impl ShardVersions {
     /// Begins to read. The task ends with the query, or when this is dropped.
     pub(super) fn read(session: &QuerySession, shard: ShardId, pages: impl Pages) -> Self {
         let (sender, receiver) = mpsc::channel(1);
-        let stop = session.stop.clone();
-        runtime::spawn(async move { stop.unless_due(send_all(pages, sender)).await });
+        session.start(send_all(pages, sender));
         Self { shard, pages: receiver, versions: Vec::new().into_iter(), is_last: false }
     }
 

@@ -8,6 +8,7 @@ use rusqlite::types::ValueRef;
 
 use super::pushdown::Pushdown;
 use super::session::QuerySession;
+use crate::views::DEFINED_TABLE;
 use crate::vtab::{ConstraintOperator, IndexInfo};
 
 /// A virtual table.
@@ -55,7 +56,8 @@ impl Table {
             ),
             Self::KvState => format!("revision INTEGER, horizon INTEGER, {shard} PRIMARY KEY"),
         };
-        CString::new(format!("CREATE TABLE x ({columns}) WITHOUT ROWID")).unwrap_or_default()
+        let definition = format!("CREATE TABLE \"{DEFINED_TABLE}\" ({columns}) WITHOUT ROWID");
+        CString::new(definition).unwrap_or_default()
     }
 
     const fn key_column(self) -> Option<c_int> {
@@ -100,6 +102,7 @@ impl Table {
             ConstraintOperator::UpTo => Some(Condition::UpTo),
             ConstraintOperator::Glob => Some(Condition::Glob),
             ConstraintOperator::Like => Some(Condition::Like),
+            ConstraintOperator::IsNull => None,
         }
     }
 }

@@ -9,6 +9,7 @@ use aspen_core::{
     Consistency, ConsistentCut, InvalidRequest, KeyRange, ReadError, Revision, ShardId, SqlError,
     runtime,
 };
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -128,21 +129,28 @@ impl QuerySession {
         self.stop.uncounted(SNAPSHOT_TIME_MAX, || self.wait(taking))
     }
 
-    /// Blocks this thread until a task has done the work, or the query must end.
+    /// Blocks this thread until the work is done, or the query must end.
     pub(super) fn wait<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, SqlError>> + Send + 'static,
     ) -> Result<T, Failure> {
         let (answer, answered) = oneshot::channel();
-        let stop = self.stop.clone();
-        runtime::spawn(async move {
-            if let Some(result) = stop.unless_due(work).await {
-                // The query may have ended meanwhile.
-                let _ = answer.send(result);
-            }
+        self.start(async move {
+            // The query may have ended meanwhile.
+            let _ = answer.send(work.await);
         });
         let result = answered.blocking_recv().map_err(|_| self.unanswered())?;
         result.map_err(Failure::Error)
+    }
+
+    /// Starts work that ends with the query. It becomes a task only if it has to wait, because a
+    /// switch of threads takes longer than a read from a local cache.
+    pub(super) fn start(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let mut work = work.boxed();
+        if !self.stop.is_due() && (&mut work).now_or_never().is_none() {
+            let stop = self.stop.clone();
+            runtime::spawn(async move { stop.unless_due(work).await });
+        }
     }
 
     /// The failure when a task has ended without an answer.

@@ -8,7 +8,7 @@ use aspen_core::{InvalidRequest, SqlError, SqlRequest, SqlRow, SqlRows, SqlValue
 
 use super::super::errors::store_error;
 use super::super::permits::closed;
-use super::super::run::{CompileError, NextRow, with_rows};
+use super::super::run::{NextRow, compile, with_rows};
 use super::super::stop::StopSignal;
 use super::named::{NamedTables, OpenNamed};
 use super::session::{QuerySession, Scope};
@@ -36,17 +36,17 @@ impl ShardedSql {
     pub async fn access_of(&self, request: SqlRequest) -> Result<QueryAccess, SqlError> {
         request.validate()?;
         let limit_ms = request.timeout_ms;
-        let compile = move |stop: &StopSignal| {
+        let work = move |stop: &StopSignal| {
             super::run(&one_shard::empty(), &request, stop, Scope::AllKeys, |session, _| {
-                let connection = super::open(session, true).map_err(store_error)?;
-                Ok(match CompileError::of(connection, &request.query, stop)? {
+                let mut connection = super::open(session, true).map_err(store_error)?;
+                Ok(match compile(&mut connection, &request.query, stop)?.err() {
                     Some(error) if error.missing_table().is_some() => QueryAccess::Tables,
                     None if session.searches_keys.load(Ordering::Relaxed) => QueryAccess::KeySearch,
                     _ => QueryAccess::Views,
                 })
             })
         };
-        self.compiling.run_blocking(limit_ms, compile).await
+        self.compiling.run_blocking(limit_ms, work).await
     }
 }
 
@@ -83,12 +83,14 @@ impl<'a> StatementRun<'a> {
         let added = position.as_ref().map_or(&[][..], |position| &position.added_columns[..]);
         let mut tables = NamedTables::new(session, has_shard_column, &request.query, text);
         tables.resolve(open, added)?;
-        let query = tables.planned_query()?;
         loop {
+            let rewritten = tables.rewritten()?;
+            let query = rewritten.as_ref().map_or(&request.query, |it| &it.query);
             let (connection, stop) = (tables.connect()?, &session.stop);
             let mut sent = SentRows::default();
-            let last = with_rows(connection, &query, parameters, stop, |columns, next| {
-                self.send_pages(&tables, &columns, next, &mut sent, may_widen)
+            let last = with_rows(connection, query, parameters, stop, |columns, next| {
+                let columns = rewritten.as_ref().map_or(&columns, |it| &it.columns);
+                self.send_pages(&tables, columns, next, &mut sent, may_widen)
             });
             if !matches!(last, Ok(None)) {
                 tables.log_if_slow(sent.count);

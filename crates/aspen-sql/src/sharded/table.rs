@@ -22,8 +22,6 @@ pub(super) fn register(
         let (session, uses_columns) = (session.clone(), uses_columns.clone());
         let added = ShardTable { table, session, uses_columns, has_shard_column };
         vtab::register(connection, table.name(), Arc::new(added))?;
-        // The first use reports the columns of the definition as read: not those of the query.
-        connection.prepare(&format!("SELECT 1 FROM {}", table.name().to_string_lossy()))?;
     }
     Ok(())
 }

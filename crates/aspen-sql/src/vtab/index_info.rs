@@ -19,6 +19,7 @@ pub enum ConstraintOperator {
     UpTo,
     Like,
     Glob,
+    IsNull,
 }
 
 /// A usable condition on a column, which compares byte by byte.
@@ -144,6 +145,7 @@ fn operator(code: u8) -> Option<ConstraintOperator> {
         ffi::SQLITE_INDEX_CONSTRAINT_LE => ConstraintOperator::UpTo,
         ffi::SQLITE_INDEX_CONSTRAINT_LIKE => ConstraintOperator::Like,
         ffi::SQLITE_INDEX_CONSTRAINT_GLOB => ConstraintOperator::Glob,
+        ffi::SQLITE_INDEX_CONSTRAINT_ISNULL => ConstraintOperator::IsNull,
         _ => return None,
     })
 }

@@ -8,7 +8,7 @@ use super::*;
 
 const CONDITIONS: &str = "1|1|k = 'a'|k = 'a'|k IN ('a', 1, true)|k = 1|x > 0|x <= 'a'|x IS NOT NULL|\
     x IN (0, 1, 'a', 2)|y = 1|n < 9|n > 5|id > '1'|id BETWEEN '05' AND '2'|id < 2|n % 50 = 0|\
-    x = CAST(1 AS INT)|k = CAST(1 AS INT)|x = NULL";
+    x = CAST(1 AS INT)|k = CAST(1 AS INT)|x = NULL|x IS NULL|k IS NULL|y IS NULL|id IS NULL";
 
 const ORDERS: &str = "id|x, id|x, _id|x, y, id|k, x, id|x, n|y, id|n|k, id|k, n";
 
@@ -54,6 +54,11 @@ async fn compare(seed: u64, queries: usize) {
             format!("SELECT id FROM c WHERE {condition} ORDER BY {order} LIMIT {limit}"),
             // Of equal numbers, either may be the result.
             format!("SELECT {extreme} FROM c WHERE {condition};"),
+            format!("SELECT ifnull({extreme}, 0) m FROM c WHERE {condition} LIMIT 1"),
+            format!(
+                "SELECT (SELECT {extreme} FROM c WHERE {condition} AND k = o.k) FROM c o \
+                 WHERE o.n < 3 ORDER BY o.n"
+            ),
         ] {
             let found = db.sql(&query).await.expect(&query).rows().concat();
             let wanted = expected(&plain, &query).concat();
@@ -81,13 +86,16 @@ async fn tickets(db: &Aspen, count: i64) -> Collection {
     let stored =
         collection(db, "t", Placement::Local { partitions: 2 }, [("", Json::Null); 0]).await;
     let all = Vec::from_iter((0..count).map(|n| {
-        let fields = json!({"state": n % 3, "created": n, "customer": n / 1_100});
+        let mut fields = json!({"state": n % 3, "created": n, "customer": n / 1_100});
+        if n % 3 == 0 {
+            fields["owner"] = json!(n % 2);
+        }
         (DocumentId::new(format!("{n:05}")).unwrap(), fields)
     }));
     for batch in all.chunks(1_000) {
         db.database().run(async |tx| stored.insert_many(&tx, batch).await).await.unwrap();
     }
-    for fields in [&["state", "created"][..], &["created"], &["customer"]] {
+    for fields in [&["state", "created"][..], &["created"], &["customer"], &["owner", "created"]] {
         stored.create_index(index(fields), drop).await.unwrap();
     }
     stored
@@ -101,9 +109,7 @@ async fn a_short_answer_reads_few_documents() {
     let subspace = stored.subspace().all();
     let mut keys = db.database().snapshot().await.unwrap().stream(subspace);
     while let Some(entry) = keys.try_next().await.unwrap() {
-        if entry.value.as_bytes().ends_with(br#""created":4503,"customer":4}"#)
-            || entry.value.as_bytes().ends_with(br#""created":4503,"customer":4,"state":0}"#)
-        {
+        if String::from_utf8_lossy(entry.value.as_bytes()).contains(r#""created":4503,"#) {
             db.put(entry.key.as_bytes(), "damaged").await.unwrap();
         }
     }
@@ -119,6 +125,11 @@ async fn a_short_answer_reads_few_documents() {
         ("SELECT max(created) FROM t WHERE state = 0", 8_997),
         ("SELECT min(t.created) AS first FROM t WHERE state = 0 AND created > 0", 3),
         ("SELECT min(created) FROM t", 0),
+        ("SELECT coalesce(min(created), 7) + 1 FROM t WHERE state = 0 LIMIT 1", 1),
+        ("SELECT (SELECT max(created) FROM t) - (SELECT min(u.created) FROM t u)", 8_999),
+        ("SELECT created FROM t WHERE created = (SELECT min(created) FROM t WHERE state = 0)", 0),
+        ("SELECT max(created) FROM t WHERE owner IS NULL", 8_999),
+        ("SELECT count(*) FROM t WHERE owner IS NULL", 6_000),
         (
             "SELECT (SELECT max(created) FROM t WHERE state = a.state) FROM t a WHERE id = '00003'",
             8_997,
@@ -136,6 +147,30 @@ async fn a_short_answer_reads_few_documents() {
     }
     let any = db.sql("SELECT created FROM t WHERE state = 0 LIMIT 200").await.unwrap();
     assert_eq!(any.rows().len(), 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_minimum_keeps_its_name_and_its_meaning() {
+    let (db, plain) = fill(0, &mut Dice(0)).await;
+    for query in [
+        "SELECT (SELECT min(n) FROM c), 2",
+        "SELECT * FROM (SELECT (SELECT min(n) FROM c))",
+        r#"SELECT "(SELECT min(n) FROM c)" FROM (SELECT (SELECT min(n) FROM c))"#,
+        // These aggregate the rows of the outer query.
+        "SELECT (SELECT min(o.n) FROM c) FROM c o",
+        "SELECT (SELECT min(c.n) FROM c AS i) FROM c",
+        "SELECT (WITH c AS (SELECT 1) SELECT min(n) FROM c) FROM c",
+        "SELECT min(n), id FROM c",
+        "SELECT min(n) + count(1) FROM c",
+        "SELECT min(n) OVER () FROM c",
+        "SELECT min(n) FROM c GROUP BY n % 2 ORDER BY 1",
+        "SELECT min(n) FROM c UNION ALL SELECT min(n) FROM c WHERE n > 4",
+    ] {
+        let found = db.sql(query).await.expect(query);
+        assert_eq!(found.rows(), expected(&plain, query), "{query}");
+        let statement = plain.prepare(query).unwrap();
+        assert_eq!(found.columns(), Vec::from_iter(statement.column_names()), "{query}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

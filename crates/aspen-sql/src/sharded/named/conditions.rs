@@ -16,7 +16,7 @@ const IN_LOOKUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 pub(super) struct Conditions {
     pub(super) terms: Vec<SearchTerm>,
-    /// The values of each term, except `NULL`.
+    /// The values of each term. Only `IS NULL` has `NULL`.
     pub(super) values: Vec<Vec<SqlValue>>,
     pushdown: Pushdown,
 }
@@ -43,7 +43,8 @@ impl Conditions {
             } else {
                 values.push(run::value(argument));
             }
-            values.retain(|value| *value != SqlValue::Null);
+            values
+                .retain(|value| *value != SqlValue::Null || term.operator == TermOperator::IsNull);
             all.push(values);
         }
         Ok(Self { terms: terms.to_vec(), values: all, pushdown })
@@ -63,6 +64,7 @@ impl Conditions {
         let own = || self.terms.iter().zip(&self.values).filter(|(term, _)| term.column == column);
         own().next()?;
         let mut ranges: Vec<ValueRange> = match own().find(|(term, _)| term.is_equality()) {
+            Some((_, list)) if *list == [SqlValue::Null] => return Some(vec![only(&list[0])]),
             Some((_, list)) => list.iter().map(only).collect(),
             None => {
                 let (mut low, mut high) = (Unbounded, Unbounded);

@@ -17,16 +17,18 @@ pub(super) enum TermOperator {
     /// An equality on the id, or with a value that may differ in each search.
     Lookup,
     In,
+    IsNull,
     Above,
     From,
     Below,
     UpTo,
 }
 
-const SYMBOLS: [(TermOperator, &str); 7] = [
+const SYMBOLS: [(TermOperator, &str); 8] = [
     (TermOperator::Equal, "="),
     (TermOperator::Lookup, "=?"),
     (TermOperator::In, "in"),
+    (TermOperator::IsNull, "null"),
     (TermOperator::Above, ">"),
     (TermOperator::From, ">="),
     (TermOperator::Below, "<"),
@@ -42,7 +44,8 @@ pub(super) struct SearchTerm {
 
 impl SearchTerm {
     pub(super) fn is_equality(self) -> bool {
-        matches!(self.operator, TermOperator::Equal | TermOperator::Lookup | TermOperator::In)
+        use TermOperator::{Equal, In, IsNull, Lookup};
+        matches!(self.operator, Equal | Lookup | In | IsNull)
     }
 
     /// Reads the terms from the text of a plan.
@@ -170,7 +173,10 @@ fn usable(table: &OpenTable, info: &IndexInfo<'_>) -> Vec<(usize, SearchTerm)> {
             ConstraintOperator::From => TermOperator::From,
             ConstraintOperator::Below => TermOperator::Below,
             ConstraintOperator::UpTo => TermOperator::UpTo,
-            ConstraintOperator::Like | ConstraintOperator::Glob => return None,
+            ConstraintOperator::IsNull if !table.rows.is_id(column) => TermOperator::IsNull,
+            ConstraintOperator::IsNull | ConstraintOperator::Like | ConstraintOperator::Glob => {
+                return None;
+            }
         };
         let term = SearchTerm { column, operator };
         let column = if term.is_equality() { column } else { table.indexed_column(column) };

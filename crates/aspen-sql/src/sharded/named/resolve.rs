@@ -4,7 +4,7 @@
 //! search of the table, for up to half of the timeout. `SELECT *` runs a second time if the rows
 //! that it read have more fields, and searches the whole table if its result has several pages.
 
-use std::borrow::Cow;
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::index_search::IndexUsage;
 use super::open_table::OpenTable;
 use super::{OpenNamed, read, table, warnings};
 use crate::errors::store_error;
-use crate::run::CompileError;
+use crate::run::{CompileError, compile};
 use crate::views::Views;
 
 /// The most named tables in one query. The query is prepared once more for each.
@@ -36,6 +36,15 @@ pub(in super::super) struct NamedTables<'a> {
     text: Arc<QueryText>,
     /// The part of the query's time that searching for fields must leave.
     reserve: Duration,
+    /// A connection that has only compiled, and that declares the present columns.
+    spare: Cell<Option<(Connection, Views)>>,
+}
+
+/// An equivalent of a query that gets a better plan.
+pub(in super::super) struct RewrittenQuery {
+    pub(in super::super) query: String,
+    /// The names of the original's columns, which may quote its text.
+    pub(in super::super) columns: Vec<String>,
 }
 
 impl<'a> NamedTables<'a> {
@@ -46,7 +55,8 @@ impl<'a> NamedTables<'a> {
         text: QueryText,
     ) -> Self {
         let reserve = session.stop.remaining() / 2;
-        Self { session, list: Vec::new(), has_shard_column, query, text: Arc::new(text), reserve }
+        let (list, text, spare) = (Vec::new(), Arc::new(text), Cell::default());
+        Self { session, list, has_shard_column, query, text, reserve, spare }
     }
 
     /// Opens the tables, with the columns that an earlier page has `added`. Names that stay unknown
@@ -56,7 +66,7 @@ impl<'a> NamedTables<'a> {
         open: OpenNamed<'_>,
         added: &[(String, String)],
     ) -> Result<(), SqlError> {
-        while let Some(error) = self.compile()? {
+        while let Err(error) = self.compile(self.query)? {
             let is_new = |name: &&str| self.list.iter().all(|table| table.name != *name);
             let Some(name) = error.missing_table().filter(is_new) else {
                 if self.add_missing_column(&error)? {
@@ -73,6 +83,9 @@ impl<'a> NamedTables<'a> {
             for (_, column) in added.iter().filter(|(owner, _)| owner == name) {
                 table.add_column(column);
             }
+            let (connection, mut views) = self.connect()?;
+            table::register(&connection, &mut views, &table).map_err(store_error)?;
+            self.spare.set(Some((connection, views)));
             self.list.push(table);
             let count = self.list.len();
             InvalidRequest::check_limit("SQL_NAMED_TABLES_MAX", SQL_NAMED_TABLES_MAX, count)?;
@@ -81,10 +94,13 @@ impl<'a> NamedTables<'a> {
     }
 
     pub(in super::super) fn connect(&self) -> Result<(Connection, Views), SqlError> {
+        if let Some(spare) = self.spare.take() {
+            return Ok(spare);
+        }
         let (connection, mut views) =
             super::super::open(self.session, self.has_shard_column).map_err(store_error)?;
-        if !self.list.is_empty() {
-            table::register(&connection, &mut views, &self.list).map_err(store_error)?;
+        for table in &self.list {
+            table::register(&connection, &mut views, table).map_err(store_error)?;
         }
         Ok((connection, views))
     }
@@ -116,16 +132,19 @@ impl<'a> NamedTables<'a> {
         columns
     }
 
-    /// Returns the text to run, which is the query's own unless another gets a better plan.
-    pub(in super::super) fn planned_query(&self) -> Result<Cow<'a, str>, SqlError> {
-        let has_order = matches!(&self.list[..], [only] if only.primary_index().is_some());
-        if let Some(other) = has_order.then(|| minimum::of_least_row(self.query)).flatten()
-            && self.compile()?.is_none()
-            && CompileError::of(self.connect()?, &other, &self.session.stop)?.is_none()
+    pub(in super::super) fn rewritten(&self) -> Result<Option<RewrittenQuery>, SqlError> {
+        let has_column = |name: &str, column: &str| {
+            let mut tables = self.list.iter().filter(|it| it.name.eq_ignore_ascii_case(name));
+            tables.any(|table| table.primary_index().is_some() && table.has_column(column))
+        };
+        if self.text.names.iter().any(|name| name.eq_ignore_ascii_case("min"))
+            && let Ok(columns) = self.compile(self.query)?
+            && let Some(query) = minimum::of_least_rows(self.query, has_column)
+            && self.compile(&query)?.is_ok_and(|names| names.len() == columns.len())
         {
-            return Ok(other.into());
+            return Ok(Some(RewrittenQuery { query, columns }));
         }
-        Ok(self.query.into())
+        Ok(None)
     }
 
     pub(in super::super) fn log_if_slow(&self, returned: u64) {
@@ -136,8 +155,11 @@ impl<'a> NamedTables<'a> {
         warnings::collect(&self.list, &self.text)
     }
 
-    fn compile(&self) -> Result<Option<CompileError>, SqlError> {
-        CompileError::of(self.connect()?, self.query, &self.session.stop)
+    fn compile(&self, query: &str) -> Result<Result<Vec<String>, CompileError>, SqlError> {
+        let mut connection = self.connect()?;
+        let compiled = compile(&mut connection, query, &self.session.stop)?;
+        self.spare.set(Some(connection));
+        Ok(compiled)
     }
 
     /// Looks for a missing column among the unlisted fields. An empty table has every column, but
@@ -182,9 +204,13 @@ impl<'a> NamedTables<'a> {
         let before: Vec<usize> = self.list.iter().map(|table| table.added.lock().len()).collect();
         columns.iter().for_each(|(table, name)| table.add_column(name));
         let allowed = before.iter().sum::<usize>() + 1..=SQL_ADDED_COLUMNS_MAX;
-        if allowed.contains(&self.added_columns().len()) && accept(self.compile()?.as_ref()) {
+        self.spare.take();
+        if allowed.contains(&self.added_columns().len())
+            && accept(self.compile(self.query)?.err().as_ref())
+        {
             return Ok(true);
         }
+        self.spare.take();
         self.list.iter().zip(before).for_each(|(table, count)| table.added.lock().truncate(count));
         Ok(false)
     }

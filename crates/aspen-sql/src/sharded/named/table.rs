@@ -13,21 +13,19 @@ use super::plan;
 use crate::views::Views;
 use crate::vtab::{self, IndexInfo, TableCursor, VirtualTable};
 
-/// Adds the tables to a connection, and allows the query to read them.
+/// Adds a table to a connection, and allows the query to read it.
 pub(super) fn register(
     connection: &Connection,
     views: &mut Views,
-    tables: &[Arc<OpenTable>],
+    table: &Arc<OpenTable>,
 ) -> rusqlite::Result<()> {
     // A table may be wider than a result.
     let columns_max = connection.set_limit(Limit::SQLITE_LIMIT_COLUMN, i32::MAX)?;
     let length_max = connection.set_limit(Limit::SQLITE_LIMIT_SQL_LENGTH, i32::MAX)?;
-    for table in tables {
-        let name = CString::new(table.name.as_str())?;
-        vtab::register(connection, &name, Arc::new(NamedVTab(table.clone())))?;
-        connection.prepare(&format!("SELECT 1 FROM {}", quote(&table.name)))?;
-        views.named.push(table.name.clone());
-    }
+    let name = CString::new(table.name.as_str())?;
+    vtab::register(connection, &name, Arc::new(NamedVTab(table.clone())))?;
+    connection.prepare(&format!("SELECT 1 FROM {}", quote(&table.name)))?;
+    views.named.push(table.name.clone());
     connection.set_limit(Limit::SQLITE_LIMIT_COLUMN, columns_max)?;
     connection.set_limit(Limit::SQLITE_LIMIT_SQL_LENGTH, length_max)?;
     // Otherwise a quoted name that is not a column would silently become a string.
