@@ -1,6 +1,7 @@
 //! Cost-based query planner.
 
 mod estimates;
+mod probe;
 
 use std::sync::Arc;
 
@@ -94,7 +95,11 @@ pub(crate) async fn plan<C: Codec>(
     let filter = flattened(query.filter);
     let hash = seahash::hash(format!("{:?} {filter}", query.order).as_bytes());
     let query = Query { filter, order: hints.order.clone().unwrap_or(query.order), ..query };
-    Planner { collection, query, select, route, statistics, records, unused, indexes }.plan(hash)
+    let mut plan =
+        Planner { collection, query, select, route, statistics, records, unused, indexes }
+            .plan(hash)?;
+    probe::prefer_short_key_range(collection, reader, &mut plan).await?;
+    Ok(plan)
 }
 
 /// Flattens nested conjunctions.

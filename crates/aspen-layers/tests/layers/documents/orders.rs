@@ -161,6 +161,27 @@ async fn a_live_cursor_continues_in_the_current_state() {
 }
 
 #[tokio::test]
+async fn a_short_range_of_ids_is_read_in_place_of_an_ordered_index() {
+    for placement in [Placement::default(), Placement::Local { partitions: 3 }] {
+        let index = DocumentIndex::new("n").field("n");
+        let options = CollectionOptions::default().placement(placement).index(index);
+        let documents = collection(&sharded().1, options).await;
+        let all = Vec::from_iter((0..2_000).map(|n| (id(&format!("{n:04}")), json!({"n": n}))));
+        documents.database().run(async |tx| documents.insert_many(&tx, &all).await).await.unwrap();
+        documents.analyze_index("n").await.unwrap();
+        let snapshot = documents.snapshot().await.unwrap();
+        for (end, index, first) in [("0020", "@id", "0019"), ("1990", "n", "1989")] {
+            let query = Query::new(filter(&format!(r#"@id < "{end}""#)).unwrap());
+            let query = query.descending("n").limit(5);
+            let explained = documents.explain(&snapshot, query.clone()).await.unwrap();
+            assert_eq!(explained.indexes(), [index], "{explained}");
+            let found = in_pages(&documents, &query).await.unwrap();
+            assert_eq!((found.len(), &found[0][..]), (5, first));
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_handle_that_only_reads_uses_a_new_index() {
     let documents = filled(Placement::default()).await;
     let reader = Collection::open(documents.database(), documents.subspace()).await.unwrap();
