@@ -102,7 +102,7 @@ impl Table {
             ConstraintOperator::UpTo => Some(Condition::UpTo),
             ConstraintOperator::Glob => Some(Condition::Glob),
             ConstraintOperator::Like => Some(Condition::Like),
-            ConstraintOperator::IsNull => None,
+            ConstraintOperator::Is => None,
         }
     }
 }

@@ -19,7 +19,8 @@ pub enum ConstraintOperator {
     UpTo,
     Like,
     Glob,
-    IsNull,
+    /// An equality that also holds between two `NULL`s.
+    Is,
 }
 
 /// A usable condition on a column, which compares byte by byte.
@@ -145,7 +146,9 @@ fn operator(code: u8) -> Option<ConstraintOperator> {
         ffi::SQLITE_INDEX_CONSTRAINT_LE => ConstraintOperator::UpTo,
         ffi::SQLITE_INDEX_CONSTRAINT_LIKE => ConstraintOperator::Like,
         ffi::SQLITE_INDEX_CONSTRAINT_GLOB => ConstraintOperator::Glob,
-        ffi::SQLITE_INDEX_CONSTRAINT_ISNULL => ConstraintOperator::IsNull,
+        ffi::SQLITE_INDEX_CONSTRAINT_IS | ffi::SQLITE_INDEX_CONSTRAINT_ISNULL => {
+            ConstraintOperator::Is
+        }
         _ => return None,
     })
 }

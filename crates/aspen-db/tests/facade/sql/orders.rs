@@ -8,7 +8,8 @@ use super::*;
 
 const CONDITIONS: &str = "1|1|k = 'a'|k = 'a'|k IN ('a', 1, true)|k = 1|x > 0|x <= 'a'|x IS NOT NULL|\
     x IN (0, 1, 'a', 2)|y = 1|n < 9|n > 5|id > '1'|id BETWEEN '05' AND '2'|id < 2|n % 50 = 0|\
-    x = CAST(1 AS INT)|k = CAST(1 AS INT)|x = NULL|x IS NULL|k IS NULL|y IS NULL|id IS NULL";
+    x = CAST(1 AS INT)|k = CAST(1 AS INT)|x = NULL|x IS NULL|k IS NULL|y IS NULL|id IS NULL|\
+    k IS 'a'|x IS 1|x IS (SELECT NULL)|k IS CAST(1 AS INT)|y IS CAST(1 AS TEXT)";
 
 const ORDERS: &str = "id|x, id|x, _id|x, y, id|k, x, id|x, n|y, id|n|k, id|k, n";
 
@@ -130,6 +131,7 @@ async fn a_short_answer_reads_few_documents() {
         ("SELECT created FROM t WHERE created = (SELECT min(created) FROM t WHERE state = 0)", 0),
         ("SELECT max(created) FROM t WHERE owner IS NULL", 8_999),
         ("SELECT count(*) FROM t WHERE owner IS NULL", 6_000),
+        ("SELECT created FROM t WHERE created IS 5", 5),
         (
             "SELECT (SELECT max(created) FROM t WHERE state = a.state) FROM t a WHERE id = '00003'",
             8_997,

@@ -16,7 +16,7 @@ const IN_LOOKUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 pub(super) struct Conditions {
     pub(super) terms: Vec<SearchTerm>,
-    /// The values of each term. Only `IS NULL` has `NULL`.
+    /// The values of each term. Only `IS` has `NULL`.
     pub(super) values: Vec<Vec<SqlValue>>,
     pushdown: Pushdown,
 }
@@ -43,8 +43,7 @@ impl Conditions {
             } else {
                 values.push(run::value(argument));
             }
-            values
-                .retain(|value| *value != SqlValue::Null || term.operator == TermOperator::IsNull);
+            values.retain(|value| *value != SqlValue::Null || term.operator == TermOperator::Is);
             all.push(values);
         }
         Ok(Self { terms: terms.to_vec(), values: all, pushdown })

@@ -17,7 +17,7 @@ pub(super) enum TermOperator {
     /// An equality on the id, or with a value that may differ in each search.
     Lookup,
     In,
-    IsNull,
+    Is,
     Above,
     From,
     Below,
@@ -28,7 +28,7 @@ const SYMBOLS: [(TermOperator, &str); 8] = [
     (TermOperator::Equal, "="),
     (TermOperator::Lookup, "=?"),
     (TermOperator::In, "in"),
-    (TermOperator::IsNull, "null"),
+    (TermOperator::Is, "is"),
     (TermOperator::Above, ">"),
     (TermOperator::From, ">="),
     (TermOperator::Below, "<"),
@@ -44,8 +44,8 @@ pub(super) struct SearchTerm {
 
 impl SearchTerm {
     pub(super) fn is_equality(self) -> bool {
-        use TermOperator::{Equal, In, IsNull, Lookup};
-        matches!(self.operator, Equal | Lookup | In | IsNull)
+        use TermOperator::{Equal, In, Is, Lookup};
+        matches!(self.operator, Equal | Lookup | In | Is)
     }
 
     /// Reads the terms from the text of a plan.
@@ -173,8 +173,8 @@ fn usable(table: &OpenTable, info: &IndexInfo<'_>) -> Vec<(usize, SearchTerm)> {
             ConstraintOperator::From => TermOperator::From,
             ConstraintOperator::Below => TermOperator::Below,
             ConstraintOperator::UpTo => TermOperator::UpTo,
-            ConstraintOperator::IsNull if !table.rows.is_id(column) => TermOperator::IsNull,
-            ConstraintOperator::IsNull | ConstraintOperator::Like | ConstraintOperator::Glob => {
+            ConstraintOperator::Is if !table.rows.is_id(column) => TermOperator::Is,
+            ConstraintOperator::Is | ConstraintOperator::Like | ConstraintOperator::Glob => {
                 return None;
             }
         };
