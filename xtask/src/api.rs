@@ -23,7 +23,7 @@ pub(crate) struct ApiArguments {
     /// Only check that every released name still exists, which needs no build.
     #[arg(long, conflicts_with = "crates")]
     names: bool,
-    /// Only rewrite the list of public names.
+    /// Rewrite the list of public names, unless a released name is gone.
     #[arg(long, conflicts_with_all = ["crates", "names"])]
     update: bool,
 }
@@ -35,6 +35,8 @@ pub(crate) const API: Check = Check { id: "api", name: "public API", run: |_| ap
 
 pub(crate) fn run(arguments: &ApiArguments) -> Outcome {
     if arguments.update {
+        // Otherwise the new list would hide the removal of a released name from the lints.
+        check_names()?;
         let (root, failed) = (workspace::root(), |error| Failure::of(LIST, error));
         return std::fs::write(root.join(LIST), list(&Tree::load(&root)?)).map_err(failed);
     }
