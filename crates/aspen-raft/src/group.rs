@@ -126,7 +126,8 @@ impl Group {
     /// Reads: the same order, one result per request. All linearizable requests share one ReadIndex
     /// round. Any replica answers: one that does not lead asks its leader for the read index, waits
     /// until it has applied that much and answers from its own state. A follower that lags
-    /// redirects to the leader instead of waiting.
+    /// redirects to the leader instead of waiting. One that knows no leader, as just after a start,
+    /// fails at once; [`Group::wait_metrics`] can wait for one.
     ///
     /// # Errors
     /// See [`ReadError`].

@@ -76,7 +76,7 @@ pub enum LogError {
     /// The file belongs to another process, program version or cluster.
     #[error("log cannot be opened: {0}")]
     Incompatible(String),
-    /// The caller broke the contract (a gap between entries, a purge beyond the end).
+    /// The caller broke the contract (a gap between entries, a truncation of purged entries).
     #[error("log misuse: {0}")]
     Misuse(String),
     /// The writer has stopped after an earlier failure or at shutdown.
@@ -120,9 +120,9 @@ pub trait GroupLog: Send + Sync + 'static {
     /// Removes every entry at `from` and after it, durably.
     async fn truncate(&self, from: LogIndex) -> Result<(), LogError>;
 
-    /// Removes every entry up to and including `upto`, and keeps `marker` with the position. The
-    /// log may then be empty, or start beyond `upto` when a snapshot replaced it. Durable with the
-    /// next durable write at the latest.
+    /// Removes every entry up to and including `upto`, and keeps `marker` with the position.
+    /// `upto` may lie beyond the end, as after a snapshot was installed; the log then continues
+    /// after it. Durable with the next durable write at the latest.
     async fn purge(&self, upto: LogIndex, marker: Bytes) -> Result<(), LogError>;
 
     /// Keeps the group's vote, durably.

@@ -21,7 +21,8 @@
 //!    again, so deletions must leave a trace.
 //! 5. **Operations.** The success branch runs if all compares hold. Its operations run in order,
 //!    and each gives a result. [`AtomicOperation::effect`] and [`StampPosition::fill`] compute the
-//!    new values; an unchanged key's result is that of deleting nothing.
+//!    new values; an unchanged key's result is that of deleting nothing. If a write changes a key
+//!    twice, transactions rely only on its final value, not on its version or its history.
 //!
 //! A store of one shard returns shard 0 from [`KeyValueStore::sole_shard`], and needs none of the
 //! optional methods. It may reject leases and TTLs, which transactions use only on request. The
@@ -60,7 +61,8 @@ pub struct BrokenRule {
     pub detail: String,
 }
 
-/// Tests a store against the rules of this module. It cannot test durability.
+/// Tests a store against the rules of this module. It cannot test durability, and may miss a rare
+/// race. Other clients may use the store meanwhile, so it accepts gaps between revisions.
 ///
 /// It writes a few keys under a new prefix that begins with `aspen-conformance`, and deletes them
 /// if the store passes. Run it on a multi-threaded runtime to have its concurrent commits race.
@@ -78,8 +80,9 @@ pub async fn check(store: Arc<dyn KeyValueStore>) -> Result<(), BrokenRule> {
     keys("e").conflicts().await.map_err(broken("conflicts"))?;
     keys("f").many_conflicts().await.map_err(broken("conflicts"))?;
     keys("g").concurrent_commits().await.map_err(broken("conflicts"))?;
-    keys("h").operations().await.map_err(broken("operations"))?;
-    keys("i").bounds_and_results().await.map_err(broken("operations"))?;
+    keys("h").racing_writes().await.map_err(broken("conflicts"))?;
+    keys("i").operations().await.map_err(broken("operations"))?;
+    keys("j").bounds_and_results().await.map_err(broken("operations"))?;
     let deleted = store.write(WriteCommand::DeleteRange { range: KeyRange::prefix(prefix) }).await;
     deleted.map(drop).map_err(|error| broken("operations")(error.into()))
 }

@@ -104,6 +104,9 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Applies committed entries in order; answers the replies of each entry's proposals (none for
     /// blank and membership entries). Once it returns, reads see them.
+    ///
+    /// The caller must continue directly after the last applied entry, also after a restart. This
+    /// is not checked: an entry that is passed twice takes effect twice.
     async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Vec<Reply>>, StateError>;
 
     /// Reads several requests' keys at the current revision, or each at its own past revision. One
@@ -403,13 +406,16 @@ pub trait StateMachine: Send + Sync + 'static {
         Err(StateError::Incompatible("this state machine has no digest".to_owned()))
     }
 
-    /// Where an incoming snapshot is to be written before it is installed. Files left there by an
-    /// interrupted transfer are removed when the state machine opens.
+    /// Returns a new file name, to which an incoming snapshot is written before it is installed.
+    /// The files of interrupted transfers are removed when the state machine opens.
     fn incoming_path(&self) -> PathBuf;
 
     /// Verifies a snapshot file (every block's CRC32, the whole digest) and replaces the state by
     /// it, durably and atomically; a file that fails its checks changes nothing and is reported as
     /// corrupt.
+    ///
+    /// It takes the file over, so pass a copy at [`StateMachine::incoming_path`]. Afterwards, purge
+    /// the log up to the snapshot's index.
     async fn install_snapshot(&self, path: PathBuf) -> Result<AppliedState, StateError>;
 
     /// Checks the durable state: the database's own integrity check and our invariants. Returns the

@@ -65,8 +65,9 @@ impl Subject {
     pub(super) async fn page_limits(&self) -> Checked {
         self.write(vec![self.put("é", "1")?, self.put("z", "1")?]).await?;
         let all = ScanRequest::new(self.range());
-        let page = self.store.scan(all.clone()).await?;
+        let page = self.store.scan(ScanRequest { limit: 2, ..all.clone() }).await?;
         expect("the order of bytes", self.text(&page.entries), "z=1 \\xc3\\xa9=1")?;
+        expect("the cursor of a last page that is full", page.cursor, None)?;
         expect("the count of a page", page.count, 2)?;
         let page = self.store.scan(ScanRequest { bytes_max: 1, ..all }).await?;
         expect("a page of one byte has one entry", self.text(&page.entries), "z=1")?;

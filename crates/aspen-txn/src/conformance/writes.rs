@@ -11,12 +11,15 @@ use crate::Database;
 
 const TASKS: usize = 4;
 const COMMITS_PER_TASK: usize = 8;
+const RACES: usize = 100;
 
 impl Subject {
     pub(super) async fn conflicts(&self) -> Checked {
         let (key, range) = (self.key("in/a")?, KeyRange::prefix(self.key("in/")?.into_bytes()));
         for (what, writes, of_key, of_range) in [
             ("an unrelated write", vec![self.put("out", "1")?], false, false),
+            ("a write of the range's exclusive end", vec![self.put("in0", "1")?], false, false),
+            ("a write of another value", vec![self.put("in/a", "2")?], true, true),
             ("a write of the same value", vec![self.put("in/a", "1")?], true, true),
             ("a delete", vec![self.delete("in/a")?], true, true),
             ("a delete and a put", vec![self.delete("in/a")?, self.put("in/a", "1")?], true, true),
@@ -29,13 +32,13 @@ impl Subject {
             }
             let read = ReadConflict::Key { key: key.clone(), expected: read_revision };
             expect(
-                &format!("a key's conflict after {what}"),
+                &format!("whether a key conflicts after {what}"),
                 self.is_conflict(read).await?,
                 of_key,
             )?;
             let read = ReadConflict::Range { range: range.clone(), read_revision };
             let found = self.is_conflict(read).await?;
-            expect(&format!("a range's conflict after {what}"), found, of_range)?;
+            expect(&format!("whether a range conflicts after {what}"), found, of_range)?;
         }
         for (name, exists) in [("in/b", true), ("in/c", false)] {
             let read = ReadConflict::Key { key: self.key(name)?, expected: Revision::ZERO };
@@ -79,6 +82,7 @@ impl Subject {
         let clear = AtomicOperation::CompareAndClear(Value::try_from("1")?);
         let range = KeyRange::half_open(self.key("a")?.into_bytes(), self.key("b")?.into_bytes());
         let failure = vec![
+            self.put("ab", "1")?,
             Operation::DeleteRange { range },
             Operation::Atomic { key: self.key("d")?, operation: clear },
             Operation::Scan { range: self.range(), limit: 1 },
@@ -119,12 +123,38 @@ impl Subject {
 
     pub(super) async fn concurrent_commits(&self) -> Checked {
         let (database, key) = (Database::new(self.store.clone()), self.key("tally")?);
+        let shard = self.store.sole_shard(&KeyRange::single(&key));
+        expect("whether `sole_shard` finds the shard of one key", shard.is_some(), true)?;
         let task = |_| runtime::spawn(lengthen(database.clone(), key.clone()));
         for task in (0..TASKS).map(task).collect::<Vec<_>>() {
             task.await??;
         }
         let length = self.store.get(key).await?.map_or(0, |entry| entry.value.len());
         expect("the number of concurrent updates that last", length, TASKS * COMMITS_PER_TASK)
+    }
+
+    /// Finds a store that lets another write in between its checks and its changes.
+    pub(super) async fn racing_writes(&self) -> Checked {
+        for _ in 0..RACES {
+            let (key, expected) = (self.key("a")?, self.write(vec![self.put("a", "1")?]).await?);
+            let (read_conflicts, success) =
+                (vec![ReadConflict::Key { key, expected }], vec![self.put("a", "2")?]);
+            let transaction = Transaction { read_conflicts, success, ..Transaction::default() };
+            let tasks = [(); TASKS].map(|()| {
+                let (store, write) = (self.store.clone(), transaction.clone());
+                runtime::spawn(async move { store.write(WriteCommand::Transaction(write)).await })
+            });
+            let mut winners = 0;
+            for task in tasks {
+                match task.await?.map_err(|error| error.failure) {
+                    Ok(_) => winners += 1,
+                    Err(WriteFailure::Rejected(Rejection::Conflict(_))) => {}
+                    Err(failure) => return Err(failure.into()),
+                }
+            }
+            expect("the winners among concurrent writes that have read one version", winners, 1)?;
+        }
+        Ok(())
     }
 
     pub(super) async fn operations(&self) -> Checked {

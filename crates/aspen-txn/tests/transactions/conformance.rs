@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use aspen_core::{
     Consistency, KeyRange, KeyValueStore, MemoryStore, Operation, ReadConflict, ReadError,
-    ReadReply, ReadRequest, ScanOrder, ScanPage, ScanRequest, ShardId, TransactionOutcome,
-    WriteCommand, WriteError,
+    ReadReply, ReadRequest, ScanOrder, ScanPage, ScanRequest, ShardId, Transaction,
+    TransactionOutcome, WriteCommand, WriteError,
 };
 use aspen_txn::{CrossShardStore, conformance};
 
@@ -16,6 +16,8 @@ enum Flaw {
     OnlyForward,
     NoRangeChecks,
     OneCheck,
+    EarlyChecks,
+    EarlyRangeDeletes,
     NoRangeDeletes,
 }
 
@@ -52,6 +54,15 @@ impl KeyValueStore for Flawed {
         if self.1 == Flaw::NoRangeDeletes {
             write.failure.retain(|operation| !matches!(operation, Operation::DeleteRange { .. }));
         }
+        if self.1 == Flaw::EarlyRangeDeletes {
+            write.failure.sort_by_key(|it| !matches!(it, Operation::DeleteRange { .. }));
+        }
+        if self.1 == Flaw::EarlyChecks && !write.read_conflicts.is_empty() {
+            let read_conflicts = std::mem::take(&mut write.read_conflicts);
+            let checks = Transaction { read_conflicts, ..Transaction::default() };
+            self.0.write(WriteCommand::Transaction(checks)).await?;
+            tokio::task::yield_now().await;
+        }
         self.0.write(WriteCommand::Transaction(write)).await
     }
 
@@ -78,6 +89,8 @@ async fn each_flaw_breaks_its_rule() {
         (Flaw::OnlyForward, "scans"),
         (Flaw::NoRangeChecks, "conflicts"),
         (Flaw::OneCheck, "conflicts"),
+        (Flaw::EarlyChecks, "conflicts"),
+        (Flaw::EarlyRangeDeletes, "operations"),
         (Flaw::NoRangeDeletes, "operations"),
     ] {
         let broken =
