@@ -3,7 +3,7 @@
 use aspen_core::KeyRange;
 use bytes::Bytes;
 
-use super::ranges::{beginning_with, passing, with_element};
+use super::ranges::{beginning_with, disjoint, passing, with_element};
 use super::{Predicate, Test};
 use crate::index::{Codec, Column, IndexDefinition, IndexError};
 use crate::tuple::Element;
@@ -11,6 +11,9 @@ use crate::tuple::Element;
 /// The maximum number of ranges that a query reads from one index. Conditions that would need more
 /// are tested record by record.
 pub const QUERY_RANGES_MAX: usize = 1_000;
+
+/// The most alternatives of one condition that are matched to an index one by one.
+const ALTERNATIVES_MAX: usize = 16;
 
 /// The part of an index that contains every record that can match a query.
 #[derive(Clone, Debug)]
@@ -50,19 +53,55 @@ impl IndexMatch {
         if !all_wanted {
             return Ok(Err("records without a value are not in it"));
         }
-        Self::narrowed(index, key, conjuncts).map(Ok)
+        let conjuncts = Vec::from_iter(conjuncts);
+        let found = Self::narrowed(index, key, &conjuncts)?;
+        let split = if index.is_multi_valued() { &[][..] } else { &conjuncts };
+        found.narrowed_by_alternatives(index, key, &conjuncts, split).map(Ok)
+    }
+
+    /// Keeps only the ranges of the alternatives of one condition in `split`, if they are shorter.
+    /// `a > x | a = x & b > y` then starts in the middle of the records with `a = x`.
+    fn narrowed_by_alternatives<C: Codec>(
+        mut self,
+        index: &IndexDefinition<C>,
+        key: &[Column],
+        conjuncts: &[&Predicate],
+        split: &[&Predicate],
+    ) -> Result<Self, IndexError> {
+        for condition in split {
+            let any = match condition {
+                Predicate::Or(any) if any.len() <= ALTERNATIVES_MAX => any,
+                _ => continue,
+            };
+            let (mut ranges, mut fixed) = (Vec::new(), self.fixed);
+            for alternative in any {
+                let own = Vec::from_iter(alternative.conjuncts());
+                let all = [conjuncts, &own].concat();
+                let part = Self::narrowed(index, key, &all)?;
+                let part = part.narrowed_by_alternatives(index, key, &all, &own)?;
+                fixed = fixed.min(part.fixed);
+                ranges.extend(part.ranges);
+            }
+            let ranges = disjoint(ranges);
+            if fixed == self.fixed && ranges != self.ranges && ranges.len() <= QUERY_RANGES_MAX {
+                self.ranges = ranges;
+                self.conditions.push((*condition).clone());
+                break;
+            }
+        }
+        Ok(self)
     }
 
     fn narrowed<C: Codec>(
         index: &IndexDefinition<C>,
         key: &[Column],
-        conjuncts: &[Predicate],
+        conjuncts: &[&Predicate],
     ) -> Result<Self, IndexError> {
         let mut begins: Vec<Bytes> = vec![Bytes::new()];
         let (mut single, mut fixed, mut conditions) = (0, 0, Vec::new());
         // The key of a unique entry does not end with the record's key.
         for column in index.columns.iter().chain(key.iter().filter(|_| !index.unique)) {
-            let tests = usable(column, tests_of(conjuncts, column));
+            let tests = usable(column, tests_of(conjuncts.iter().copied(), column));
             let condition =
                 |test: &Test| Predicate::Field { path: column.path.clone(), test: test.clone() };
             let Some(values) = listed(&tests) else {
@@ -137,8 +176,11 @@ fn extended(begins: &[Bytes], values: &[Element]) -> Result<Vec<Bytes>, IndexErr
 
 /// The tests of a column in the conditions. If a record can be missing from the index, only those
 /// that a missing value does not pass.
-fn tests_of<'a>(conjuncts: &'a [Predicate], column: &Column) -> Vec<&'a Test> {
-    let tests = conjuncts.iter().filter_map(|conjunct| match conjunct {
+fn tests_of<'a>(
+    conjuncts: impl IntoIterator<Item = &'a Predicate>,
+    column: &Column,
+) -> Vec<&'a Test> {
+    let tests = conjuncts.into_iter().filter_map(|conjunct| match conjunct {
         Predicate::Field { path, test } if *path == column.path => Some(test),
         _ => None,
     });

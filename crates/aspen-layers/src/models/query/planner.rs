@@ -127,7 +127,7 @@ impl<C: Codec> Planner<'_, C> {
         let may_be_rare = usable.iter().any(|index| self.may_find_few(index));
         choices.extend(usable.iter().filter_map(|index| self.index(index, rows, may_be_rare)));
         choices.extend(self.intersection(&usable));
-        choices.extend(self.union(&conjuncts[..self.query.filter.conjuncts().len()])?);
+        choices.extend(self.union(&conjuncts[..self.query.filter.conjuncts().len()], &usable)?);
         if let Some(name) = hints.index.as_ref().filter(|_| choices.is_empty()) {
             return Err(self.refusal(name).into());
         }
@@ -334,8 +334,13 @@ impl<C: Codec> Planner<'_, C> {
         by_key
     }
 
-    /// A union, if there is a selective index for each alternative.
-    fn union(&mut self, conjuncts: &[Predicate]) -> Result<Option<Choice>, QueryError> {
+    /// A union, if there is a selective index for each alternative. `whole` has the indexes for the
+    /// whole filter.
+    fn union(
+        &mut self,
+        conjuncts: &[Predicate],
+        whole: &[UsableIndex],
+    ) -> Result<Option<Choice>, QueryError> {
         let alternatives = conjuncts.iter().enumerate().find_map(|(at, conjunct)| match conjunct {
             Predicate::Or(any) => Some((at, any.clone())),
             _ => None,
@@ -359,6 +364,14 @@ impl<C: Codec> Planner<'_, C> {
             cost += self.range_cost(best) + best.entries * (1.0 + FETCH_COST);
             found += best.entries;
             any.push((alternative, self.access(best, IndexOrder::default(), false)));
+        }
+        // One index that has the ranges of all alternatives reads no more, and can keep an order.
+        let is_same = |index: &UsableIndex| {
+            index.found.conditions.contains(&conjuncts[at])
+                && any.iter().all(|(_, access)| access.definition == index.definition)
+        };
+        if self.route.is_none() && whole.iter().any(is_same) {
+            return Ok(None);
         }
         // A position names the alternative by one byte.
         if any.len() > usize::from(u8::MAX) {

@@ -42,6 +42,19 @@ pub(crate) fn passing<'a>(
     Ok(range)
 }
 
+/// Sorts ranges, and joins those that overlap.
+pub(crate) fn disjoint(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
+    ranges.sort_by(|one, other| one.start.cmp(&other.start));
+    ranges.dedup_by(|next, last| {
+        let overlaps = last.contains(&next.start);
+        if overlaps {
+            last.end = last.end.take().zip(next.end.take()).map(|(one, other)| one.max(other));
+        }
+        overlaps
+    });
+    ranges
+}
+
 /// The intersection of two ranges.
 fn intersection(one: KeyRange, other: KeyRange) -> KeyRange {
     let end = match (one.end, other.end) {

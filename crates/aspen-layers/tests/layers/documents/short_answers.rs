@@ -91,6 +91,18 @@ async fn ten_times_the_documents_cost_the_same() {
         (r#"state = "open""#, "-created @id", 20),
         (r#"state in ["open", "pending"]"#, "-created", 20),
         (r#"state = "open" or state = "closed""#, "created @id", 20),
+        (r#"@id > "000100" or (@id = "000100" and created > 0)"#, "@id", 20),
+        (r#"state = "open" and (created > 80 or (created = 80 and @id > "0"))"#, "created @id", 20),
+        (
+            r#"state > "open" or (state = "open" and (created > 80 or created = 80 and @id > "0"))"#,
+            "state created @id",
+            20,
+        ),
+        (
+            r#"state in ["open", "closed"] and (created < 20 or (created = 20 and @id < "1"))"#,
+            "-created -@id",
+            20,
+        ),
     ] {
         let query = Query::new(filter(condition).unwrap()).limit(20);
         let query = order.split_whitespace().fold(query, Query::order_by);

@@ -138,6 +138,15 @@ pub(crate) fn person() -> impl Strategy<Value = Person> {
     )
 }
 
+/// The records that follow a city and an age.
+fn keyset() -> impl Strategy<Value = Condition> {
+    (city(), bound(age()), bound(age())).prop_map(|(city, lower, upper)| {
+        let later = Condition::CityWithin(Bound::Excluded(city.clone()), Bound::Unbounded);
+        let tied = vec![Condition::City(Some(city)), Condition::AgeWithin(lower, upper)];
+        Condition::Or(vec![later, Condition::And(tied)])
+    })
+}
+
 pub(crate) fn condition() -> impl Strategy<Value = Condition> {
     let leaf = prop_oneof![
         proptest::collection::vec(age(), 0..4).prop_map(Condition::Age),
@@ -153,6 +162,7 @@ pub(crate) fn condition() -> impl Strategy<Value = Condition> {
         "[abc]".prop_map(Condition::Initial),
         Just(Condition::AgeWithin(Bound::Included(18), Bound::Unbounded)),
         (0..5_i64).prop_map(Condition::CityIsNumber),
+        keyset(),
     ];
     leaf.prop_recursive(3, 10, 3, move |inner| {
         prop_oneof![
