@@ -10,6 +10,8 @@ mod documents;
 #[cfg(feature = "indexes")]
 mod entries;
 #[cfg(feature = "indexes")]
+mod entry_ranges;
+#[cfg(feature = "indexes")]
 mod index_ranges;
 #[cfg(feature = "indexes")]
 mod json;

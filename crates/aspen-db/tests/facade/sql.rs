@@ -1,5 +1,6 @@
 //! SQL over collections and typed tables, compared with plain SQLite.
 
+mod ids;
 mod indexes;
 mod names;
 mod orders;

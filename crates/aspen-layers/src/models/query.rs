@@ -46,3 +46,4 @@ pub use predicate::{Predicate, Test};
 pub use request::{ORDER_FIELDS_MAX, Order, Query};
 
 pub(crate) use hints::QueryHints;
+pub(crate) use ranges::disjoint;

@@ -28,6 +28,14 @@ pub(super) struct CompleteIndex {
     pub(super) is_unique: bool,
 }
 
+impl CompleteIndex {
+    /// Describes the rows themselves as an index without fields.
+    pub(super) fn primary(name: &str, entries: Vec<Subspace>) -> Self {
+        let (name, columns) = (name.to_owned(), Vec::new());
+        Self { name, columns, entries, field_count: 0, is_unique: false }
+    }
+}
+
 pub(super) struct StoredDocuments {
     partitions: Arc<[Keys]>,
     metadata: Json,
@@ -126,11 +134,9 @@ impl StoredDocuments {
         Ok(indexes)
     }
 
-    /// Describes the documents themselves as an index without fields.
     pub(super) fn primary_index(&self) -> CompleteIndex {
         let entries = self.partitions.iter().map(|keys| keys.records.clone()).collect();
-        let name = "@id".to_owned();
-        CompleteIndex { name, columns: Vec::new(), entries, field_count: 0, is_unique: false }
+        CompleteIndex::primary("@id", entries)
     }
 
     /// Returns the key of the document that an index entry refers to, and the values of the

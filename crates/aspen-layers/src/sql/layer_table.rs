@@ -30,7 +30,7 @@ pub struct LayerTable {
     /// The position of each column, by its name in lower case.
     positions: BTreeMap<String, usize>,
     is_sampled: bool,
-    /// For a collection, the last is the primary index.
+    /// The last is the primary index.
     indexes: Vec<CompleteIndex>,
     clashes: NameClashes,
 }
@@ -52,6 +52,13 @@ enum ColumnSource {
     FieldOrIntegerId,
     Whole,
     Field,
+}
+
+impl ColumnSource {
+    /// Whether it shows the field `id` unconverted, and the id of a document that lacks the field.
+    fn is_field_or_number(self) -> bool {
+        matches!(self, Self::IntegerId | Self::FieldOrIntegerId)
+    }
 }
 
 impl LayerTable {
@@ -88,14 +95,16 @@ impl LayerTable {
             let is_named = spellings(names, field).next().is_some();
             // A column merges the fields that differ only in case, and an index does not.
             let is_exact = spellings(list.names(), field).all(|listed| listed == field);
-            (is_named && is_exact && columns[position].1 == ColumnSource::Field).then_some(position)
+            let source = columns[position].1;
+            let shows_field = source == ColumnSource::Field || source.is_field_or_number();
+            (is_named && is_exact && shows_field).then_some(position)
         };
         let indexes = match &rows {
             RowSource::Documents(documents) => {
                 let stored = documents.indexes(indexed_column, read)?;
                 stored.into_iter().chain([documents.primary_index()]).collect()
             }
-            RowSource::Entries(..) => Vec::new(),
+            RowSource::Entries(..) => vec![CompleteIndex::primary("key", Vec::new())],
         };
         let clashes = NameClashes::new(namespace, name, &columns, names, read)?;
         let table = Self { rows, columns, positions, is_sampled, indexes, clashes };

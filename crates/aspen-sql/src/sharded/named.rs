@@ -11,6 +11,7 @@ mod merged_entries;
 mod open_table;
 mod order;
 mod ordered_search;
+mod partial_search;
 mod plan;
 mod resolve;
 mod sorted_rows;
@@ -109,11 +110,11 @@ pub trait NamedTable: Send + Sync {
         None
     }
 
-    /// Returns the columns that hold the id as text. If there are any, indexes have the first of
-    /// them as a column, the last index is the table itself, and each range of an index is in the
-    /// order of [`NamedTable::indexed_value`].
+    /// Returns the columns that hold the id as it is stored. If there are any, indexes have the
+    /// first of them as a column, the last index is the table itself, and each range of an index is
+    /// in the order of [`NamedTable::indexed_value`].
     #[doc(hidden)]
-    fn text_id_columns(&self) -> Vec<usize> {
+    fn stored_id_columns(&self) -> Vec<usize> {
         Vec::new()
     }
 

@@ -6,6 +6,8 @@
 //! from the query's keywords and from the values that it compares. When a value shows that a lookup
 //! is not equivalent, the query restarts without lookups.
 
+use std::collections::BTreeSet;
+
 use rusqlite::types::ValueRef;
 
 use super::super::math::Number;
@@ -46,15 +48,16 @@ impl Pushdown {
     pub(super) fn of(query: &str) -> Self {
         let tokens = Vec::from_iter(token_texts(query).into_iter().map(|(_, token)| token));
         let has = |keywords: &[&str]| tokens.iter().any(|token| is_one_of(token, keywords));
-        // SQLite accepts a name in any kind of quotes.
-        let mut names = tokens.iter().map(|token| token.trim_matches(['"', '\'', '`', '[', ']']));
+        let compared = without_output(&tokens);
+        let compares = |keyword| compared.iter().any(|token| is_one_of(token, &[keyword]));
+        let mut names = tokens.iter().map(|token| unquoted(token));
         Self {
             // Only an explicit collation overrides that of the key column.
-            lookups: !(has(&["COLLATE"]) && has(&["IN"])),
+            lookups: !(compares("COLLATE") && has(&["IN"])),
             has_row_in: has_row_in(&tokens),
             counts: true,
             text_stays_text: !has(&MIXING_KEYWORDS),
-            has_numeric_affinity: has(&["CAST"]) || names.any(|it| is_one_of(it, &NUMERIC_NAMES)),
+            has_numeric_affinity: compares("CAST") || names.any(|it| is_one_of(it, &NUMERIC_NAMES)),
         }
     }
 
@@ -62,6 +65,45 @@ impl Pushdown {
     pub(super) fn is_exact_lookup(self, value: ValueRef<'_>) -> bool {
         Number::of(value).is_none() || self.text_stays_text && matches!(value, ValueRef::Text(_))
     }
+}
+
+/// SQLite accepts a name in any kind of quotes.
+fn unquoted(token: &str) -> &str {
+    token.trim_matches(['"', '\'', '`', '[', ']'])
+}
+
+/// Leaves out the result columns and the `ORDER BY` of the outermost `SELECT`, unless a condition
+/// can be in them or refer to them.
+fn without_output<'a>(tokens: &[&'a str]) -> Vec<&'a str> {
+    let mut depth = 0;
+    let outer = Vec::from_iter((0..tokens.len()).filter(|place| {
+        depth += i32::from(tokens[*place] == "(") - i32::from(tokens[*place] == ")");
+        depth == 0
+    }));
+    let find = |word, after| {
+        outer.iter().copied().find(|place| *place >= after && is_one_of(tokens[*place], &[word]))
+    };
+    let select = find("SELECT", 0).unwrap_or(tokens.len());
+    let Some(from) = find("FROM", select) else { return tokens.to_vec() };
+    // `x IN table` is a subquery too.
+    let has_query =
+        |part: &[&str]| part.iter().any(|it| is_one_of(it, &["SELECT", "IN", "VALUES"]));
+    let order = find("ORDER", from).filter(|order| !has_query(&tokens[*order..]));
+    let rest = &tokens[from..order.unwrap_or(tokens.len())];
+    // Escaped quotes could hide that two names are the same.
+    let plain = |name: &&str| name.replace(['"', '\'', '`', '[', ']'], "").to_ascii_lowercase();
+    let names = BTreeSet::from_iter(rest.iter().map(plain));
+    let (mut kept, mut start) = ([&tokens[..select], rest].concat(), select + 1);
+    let ends = outer.iter().copied().filter(|at| (select..from).contains(at) && tokens[*at] == ",");
+    for end in ends.chain([from]) {
+        let column = &tokens[start..end];
+        let is_named = column.last().is_some_and(|it| *it != ")" && names.contains(&plain(it)));
+        if is_named || has_query(column) {
+            kept.extend(column);
+        }
+        start = end + 1;
+    }
+    kept
 }
 
 /// Returns whether `IN` follows parentheses that are no call, and that may hold several values.
@@ -101,13 +143,25 @@ mod tests {
             "WHERE substr(a, 1, 2) IN ('x') AND (b + 1) IN (2)",
             "WHERE a = ') IN, CAST, COLLATE and UNION' -- (a, b) IN kv",
             "WHERE cast_date = kv_size",
+            "SELECT CAST(a AS INT), CAST(b AS REAL) AS b FROM t WHERE (id = 7) ORDER BY b",
+            "SELECT a FROM t WHERE id IN (7) ORDER BY a COLLATE NOCASE, CAST(b AS INT)",
         ] {
             assert_eq!(Pushdown::of(harmless), plain, "{harmless}");
         }
         for row in ["WHERE (a, b) IN t", "OR((a, b))/**/in t", "ON (SELECT * FROM u) IN t"] {
             assert!(Pushdown::of(row).has_row_in, "{row}");
         }
-        for numeric in ["FROM a, 'kv'", "FROM [KV_raw]", "t._rowid_", "cast(a AS INT)"] {
+        for numeric in [
+            "FROM a, 'kv'",
+            "FROM [KV_raw]",
+            "t._rowid_",
+            "cast(a AS INT)",
+            "SELECT 1, CAST(a AS INT) 'N' FROM t, u WHERE u.id = [n]",
+            "SELECT (SELECT 1 FROM u WHERE id = CAST(a AS INT)) FROM t",
+            "SELECT 1 FROM t ORDER BY (SELECT 1 FROM u WHERE id = CAST(a AS INT))",
+            "SELECT 1 FROM (SELECT CAST(a AS INT) FROM t) JOIN u USING (id)",
+            "WITH c(n) AS (SELECT CAST(1 AS INT)) SELECT 1 FROM t, c WHERE id = n",
+        ] {
             assert!(Pushdown::of(numeric).has_numeric_affinity, "{numeric}");
         }
     }

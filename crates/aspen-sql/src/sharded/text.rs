@@ -176,6 +176,12 @@ impl QueryText {
         self.tokens.iter().any(|token| token.is(&["LIMIT", "min", "max"]))
     }
 
+    /// Returns whether some rows in any order may be enough, as for `LIMIT` or `EXISTS`. SQLite
+    /// reports a limit only to a table that receives all of the query's conditions.
+    pub(super) fn may_need_any_row(&self) -> bool {
+        self.shares_names || self.tokens.iter().any(|token| token.is(&["LIMIT"]))
+    }
+
     pub(super) fn has_star(&self) -> bool {
         self.names.contains("*")
     }

@@ -83,20 +83,11 @@ impl IndexInfo<'_> {
         matches!(unsafe { ffi::sqlite3_vtab_distinct(self.0) }, 1 | 2)
     }
 
-    /// Returns whether the query has a `LIMIT` on this table's rows.
-    pub fn has_limit(&self) -> bool {
-        self.columns_with(ffi::SQLITE_INDEX_CONSTRAINT_LIMIT).next().is_some()
-    }
-
     /// Returns whether the query requires `column IS NOT NULL`.
     pub fn excludes_null(&self, column: c_int) -> bool {
-        self.columns_with(ffi::SQLITE_INDEX_CONSTRAINT_ISNOTNULL).any(|found| found == column)
-    }
-
-    fn columns_with(&self, operator: c_int) -> impl Iterator<Item = c_int> {
         let all = unsafe { items((*self.0).aConstraint, (*self.0).nConstraint) };
-        let found = all.iter().filter(move |it| it.usable != 0 && c_int::from(it.op) == operator);
-        found.map(|constraint| constraint.iColumn)
+        let mut own = all.iter().filter(|it| it.usable != 0 && it.iColumn == column);
+        own.any(|it| c_int::from(it.op) == ffi::SQLITE_INDEX_CONSTRAINT_ISNOTNULL)
     }
 
     /// Returns whether the query may read one of the first 63 columns.

@@ -9,7 +9,8 @@ use super::*;
 const CONDITIONS: &str = "1|1|k = 'a'|k = 'a'|k IN ('a', 1, true)|k = 1|x > 0|x <= 'a'|x IS NOT NULL|\
     x IN (0, 1, 'a', 2)|y = 1|n < 9|n > 5|id > '1'|id BETWEEN '05' AND '2'|id < 2|n % 50 = 0|\
     x = CAST(1 AS INT)|k = CAST(1 AS INT)|x = NULL|x IS NULL|k IS NULL|y IS NULL|id IS NULL|\
-    k IS 'a'|x IS 1|x IS (SELECT NULL)|k IS CAST(1 AS INT)|y IS CAST(1 AS TEXT)";
+    k IS 'a'|x IS 1|x IS (SELECT NULL)|k IS CAST(1 AS INT)|y IS CAST(1 AS TEXT)|\
+    id GLOB '1*'|_id GLOB '0[12]?'|id GLOB 107|id GLOB '*7'|id IS '014'|_id IS 107";
 
 const ORDERS: &str = "id|x, id|x, _id|x, y, id|k, x, id|x, n|y, id|n|k, id|k, n";
 
@@ -58,6 +59,10 @@ async fn compare(seed: u64, queries: usize) {
             format!("SELECT ifnull({extreme}, 0) m FROM c WHERE {condition} LIMIT 1"),
             format!(
                 "SELECT (SELECT {extreme} FROM c WHERE {condition} AND k = o.k) FROM c o \
+                 WHERE o.n < 3 ORDER BY o.n"
+            ),
+            format!(
+                "SELECT n, EXISTS (SELECT 1 FROM c WHERE {condition} AND x = o.k) FROM c o \
                  WHERE o.n < 3 ORDER BY o.n"
             ),
         ] {

@@ -1,7 +1,10 @@
 //! The indexes of a table, as the SQL engine searches them.
 
+use std::ops::Bound::Included;
+
 use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 
+use super::super::entry_ranges::{entry_ranges, ordered_value};
 use super::super::index_ranges::{ValueRange, key_ranges, sql_value};
 use super::{ColumnSource, LayerTable, ReadRange, RowSource};
 
@@ -13,10 +16,10 @@ impl LayerTable {
     }
 
     /// Like [`LayerTable::indexes`], with the id after all fields of an index. The last one is the
-    /// collection itself, whose only column is the id.
+    /// table itself, whose only column is the id.
     #[doc(hidden)]
     pub fn indexes_with_ids(&self) -> Vec<(String, Vec<usize>)> {
-        let id = self.text_id_columns().first().copied();
+        let id = self.stored_id_columns().first().copied();
         let indexes = self.indexes.iter().map(|index| {
             let id = id.filter(|_| index.columns.len() == index.field_count);
             (index.name.clone(), index.columns.iter().copied().chain(id).collect())
@@ -24,23 +27,38 @@ impl LayerTable {
         indexes.collect()
     }
 
-    /// Returns the columns that hold a document's id as text.
+    /// Returns the columns that hold the id as it is stored.
     #[doc(hidden)]
-    pub fn text_id_columns(&self) -> Vec<usize> {
-        let is_collection = matches!(self.rows, RowSource::Documents(_));
-        let is_id = |column: &usize| is_collection && self.columns[*column].1 == ColumnSource::Id;
-        (0..self.columns.len()).filter(is_id).collect()
+    pub fn stored_id_columns(&self) -> Vec<usize> {
+        (0..self.columns.len()).filter(|at| self.columns[*at].1 == ColumnSource::Id).collect()
     }
 
     /// Returns ranges of an index that include the entry of every row whose leading columns are
     /// each within one of their `values`, or `None` if the index cannot find them.
     pub fn index_ranges(&self, index: usize, values: &[Vec<ValueRange>]) -> Option<Vec<KeyRange>> {
-        key_ranges(self.indexes.get(index)?, values)
+        let stored = self.indexes.get(index)?;
+        if let RowSource::Entries(keys, _) = &self.rows {
+            return entry_ranges(keys, values.first()?);
+        }
+        let (mut values, null) =
+            (values.to_vec(), (Included(SqlValue::Null), Included(SqlValue::Null)));
+        for (place, ranges) in values.iter_mut().enumerate() {
+            if self.may_show_id(index, place) && !ranges.contains(&null) {
+                ranges.push(null.clone());
+            }
+        }
+        key_ranges(stored, &values)
+    }
+
+    /// Returns whether a column of an index shows the id of a row whose entry has null there.
+    fn may_show_id(&self, index: usize, place: usize) -> bool {
+        let column = self.indexes.get(index).and_then(|index| index.columns.get(place));
+        column.is_some_and(|column| self.columns[*column].1.is_field_or_number())
     }
 
     /// Returns the key of the row that an entry of an index refers to, unless it is malformed.
     pub fn indexed_key(&self, index: usize, entry: &KeyValue) -> Option<Key> {
-        let RowSource::Documents(documents) = &self.rows else { return None };
+        let RowSource::Documents(documents) = &self.rows else { return Some(entry.key.clone()) };
         Some(documents.decode_entry(self.indexes.get(index)?, entry)?.0)
     }
 
@@ -53,9 +71,15 @@ impl LayerTable {
         place: usize,
         entry: &KeyValue,
     ) -> Option<(Key, SqlValue)> {
-        let RowSource::Documents(documents) = &self.rows else { return None };
+        let documents = match &self.rows {
+            RowSource::Documents(documents) => documents,
+            RowSource::Entries(keys, _) => {
+                return Some((entry.key.clone(), ordered_value(keys.decode(&entry.key).ok()?)?));
+            }
+        };
         let (key, values) = documents.decode_entry(self.indexes.get(index)?, entry)?;
-        Some((key, sql_value(values.into_iter().nth(place)?)?))
+        let value = sql_value(values.into_iter().nth(place)?)?;
+        (value != SqlValue::Null || !self.may_show_id(index, place)).then_some((key, value))
     }
 
     /// Returns about how many rows there are, or 0 if that is unknown.

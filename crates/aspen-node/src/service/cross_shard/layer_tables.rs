@@ -66,8 +66,8 @@ impl NamedTable for NamedLayerTable {
         self.0.indexes_with_ids()
     }
 
-    fn text_id_columns(&self) -> Vec<usize> {
-        self.0.text_id_columns()
+    fn stored_id_columns(&self) -> Vec<usize> {
+        self.0.stored_id_columns()
     }
 
     fn indexed_value(

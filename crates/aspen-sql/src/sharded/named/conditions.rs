@@ -6,6 +6,7 @@ use aspen_core::SqlValue;
 
 use super::super::pushdown::Pushdown;
 use super::ValueRange;
+use super::open_table::OpenTable;
 use super::plan::{SearchTerm, TermOperator, narrowed};
 use crate::run;
 use crate::vtab::SearchArguments;
@@ -14,6 +15,7 @@ use crate::vtab::SearchArguments;
 const IN_LOOKUPS_MAX: usize = 10_000;
 const IN_LOOKUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
+#[derive(Clone)]
 pub(super) struct Conditions {
     pub(super) terms: Vec<SearchTerm>,
     /// The values of each term. Only `IS` has `NULL`.
@@ -24,11 +26,11 @@ pub(super) struct Conditions {
 impl Conditions {
     /// Leaves out all conditions if a list is too long.
     pub(super) fn new(
+        table: &OpenTable,
         terms: &[SearchTerm],
         arguments: &SearchArguments<'_>,
-        pushdown: Pushdown,
     ) -> rusqlite::Result<Self> {
-        let (mut all, mut bytes) = (Vec::new(), 0);
+        let (mut all, mut bytes, pushdown) = (Vec::new(), 0, table.session.pushdown);
         for (place, (term, argument)) in terms.iter().zip(arguments.iter()).enumerate() {
             let mut values = Vec::new();
             if term.operator == TermOperator::In {
@@ -46,7 +48,9 @@ impl Conditions {
             values.retain(|value| *value != SqlValue::Null || term.operator == TermOperator::Is);
             all.push(values);
         }
-        Ok(Self { terms: terms.to_vec(), values: all, pushdown })
+        let indexed =
+            |it: &SearchTerm| SearchTerm { column: table.indexed_column(it.column), ..*it };
+        Ok(Self { terms: terms.iter().map(indexed).collect(), values: all, pushdown })
     }
 
     pub(super) fn match_nothing(&self) -> bool {
@@ -73,6 +77,9 @@ impl Conditions {
                         TermOperator::Above => low = Excluded(value),
                         TermOperator::From => low = Included(value),
                         TermOperator::Below => high = Excluded(value),
+                        TermOperator::Glob => {
+                            (low, high) = glob_range(&value).unwrap_or((low, high))
+                        }
                         _ => high = Included(value),
                     }
                 }
@@ -92,6 +99,17 @@ impl Conditions {
         }
         Some(ranges)
     }
+}
+
+/// Returns the texts that begin as a `GLOB` pattern does.
+fn glob_range(pattern: &SqlValue) -> Option<ValueRange> {
+    let SqlValue::Text(pattern) = pattern else { return None };
+    // SQLite reads U+FFFE and U+FFFF as U+FFFD, which also stands for bytes that are not UTF-8.
+    let ends_prefix = |it: char| matches!(it, '*' | '?' | '[' | '\0' | '\u{fffd}'..='\u{ffff}');
+    let prefix = pattern.split(ends_prefix).next()?;
+    let (place, last) = prefix.char_indices().next_back()?;
+    let end = format!("{}{}", &prefix[..place], (last..=char::MAX).nth(1)?);
+    Some((Included(prefix.into()), Excluded(end.into())))
 }
 
 /// Returns the range of one value.

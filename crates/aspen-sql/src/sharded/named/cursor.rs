@@ -9,14 +9,16 @@ use rusqlite::types::ValueRef;
 
 use super::super::cursor::ShardCursor;
 use super::super::plan::{FORWARD, Table};
+use super::super::session::Failure;
 use super::super::wanted::Wanted;
 use super::conditions::Conditions;
-use super::index_search;
+use super::index_search::{self, ENTRIES_PER_ROW, FIRST_BATCH_ROWS, SQL_INDEX_ENTRIES_MAX};
 use super::join_index::{JoinHash, JoinIndex};
 use super::keyed_rows::KeyedRows;
 use super::open_table::OpenTable;
 use super::order::OrderPlan;
 use super::ordered_search::OrderedSearch;
+use super::partial_search::PartialSearch;
 use super::plan::{SearchTerm, TermOperator};
 use super::sorted_rows::SortedRows;
 use crate::run::value_ref;
@@ -37,7 +39,15 @@ pub(super) enum NamedSearch {
     Indexed(Arc<JoinIndex>, JoinHash, i64),
     Keys(KeyedRows),
     Ordered(Box<OrderedSearch>),
+    Partial(Box<PartialSearch>),
     Sorted(Box<SortedRows>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowsNeeded {
+    All,
+    /// The query may stop after some rows, in any order.
+    Unknown,
 }
 
 impl NamedSearch {
@@ -62,27 +72,57 @@ impl NamedSearch {
         table: &OpenTable,
         conditions: &Conditions,
         required: &[usize],
+        needed: RowsNeeded,
     ) -> rusqlite::Result<Option<Self>> {
-        table.work.lock().index = table.primary_index();
         if let ([term], [ids]) = (&conditions.terms[..], &conditions.values[..])
             && table.rows.is_id(term.column)
             && term.is_equality()
+            && let Some(keys) = exact_keys(table, ids)
         {
-            let ranges = |keys: BTreeSet<Key>| keys.iter().map(KeyRange::single).collect();
-            return Ok(exact_keys(table, ids).map(|keys| Self::ranges(table, ranges(keys))));
+            table.work.lock().ids_read += keys.len() as u64;
+            return Ok(Some(Self::ranges(table, keys.iter().map(KeyRange::single).collect())));
         }
-        let found = index_search::search(table, conditions, required);
-        if let Some(keys) = found.map_err(|failure| table.session.fail(failure))? {
+        table.work.lock().index = None;
+        let found = Self::by_index(table, conditions, required, needed);
+        let found = found.map_err(|failure| table.session.fail(failure))?;
+        Ok(found.or_else(|| required.is_empty().then(|| Self::by_ids(table, conditions))?))
+    }
+
+    fn by_index(
+        table: &OpenTable,
+        conditions: &Conditions,
+        required: &[usize],
+        needed: RowsNeeded,
+    ) -> Result<Option<Self>, Failure> {
+        let Some(mut race) = index_search::begin(table, conditions, required)? else {
+            return Ok(None);
+        };
+        let entries = match needed {
+            RowsNeeded::All => SQL_INDEX_ENTRIES_MAX,
+            RowsNeeded::Unknown => FIRST_BATCH_ROWS * ENTRIES_PER_ROW,
+        };
+        if let Some(keys) = race.run(table, conditions, entries)? {
             return Ok(Some(Self::keys(table, keys)));
         }
-        let ids = table.primary_index().filter(|_| required.is_empty()).and_then(|primary| {
-            let wanted = conditions.wanted_in(&table.indexes[primary].1);
-            // Several ranges may overlap.
-            let is_one = matches!(&wanted[..], [ranges] if ranges.len() == 1);
-            table.rows.index_ranges(primary, &wanted).filter(|_| is_one)
-        });
-        table.work.lock().index.take_if(|_| ids.is_none());
-        Ok(ids.map(|ranges| Self::ranges(table, ranges)))
+        let index = race.narrowest(table, conditions).filter(|_| needed == RowsNeeded::Unknown);
+        let search = index.map(|index| PartialSearch::new(table, conditions.clone(), race, index));
+        Ok(search.transpose()?.map(|search| Self::Partial(Box::new(search))))
+    }
+
+    /// Reads the ranges of ids that the conditions leave, if they narrow them.
+    pub(super) fn by_ids(table: &OpenTable, conditions: &Conditions) -> Option<Self> {
+        let primary = table.primary_index()?;
+        let wanted = conditions.wanted_in(&table.indexes[primary].1);
+        let (is_one, ranges) =
+            (wanted.first()?.len() == 1, table.rows.index_ranges(primary, &wanted)?);
+        // The keys of several ranges of values may overlap.
+        let precedes = |one: &KeyRange, next: &KeyRange| {
+            one.end.as_ref().is_some_and(|end| *end <= next.start)
+        };
+        (is_one || ranges.is_sorted_by(precedes)).then(|| {
+            table.work.lock().index = Some(primary);
+            Self::ranges(table, ranges)
+        })
     }
 
     /// Finds the rows that may match: in an order, by [`NamedSearch::indexed`], in a hash index, or
@@ -94,7 +134,7 @@ impl NamedSearch {
         arguments: &SearchArguments<'_>,
         is_repeated: bool,
     ) -> rusqlite::Result<Self> {
-        let conditions = Conditions::new(terms, arguments, table.session.pushdown)?;
+        let conditions = Conditions::new(table, terms, arguments)?;
         if conditions.match_nothing() {
             return Ok(Self::keys(table, Vec::new()));
         }
@@ -108,7 +148,9 @@ impl NamedSearch {
             lookups.map(|(term, value)| (term.column, value)).unzip();
         // In a join, an index on other columns would find the same rows every time.
         let required = if is_repeated { &columns[..] } else { &[] };
-        if let Some(found) = Self::indexed(table, &conditions, required)? {
+        let needed =
+            if table.text.may_need_any_row() { RowsNeeded::Unknown } else { RowsNeeded::All };
+        if let Some(found) = Self::indexed(table, &conditions, required, needed)? {
             return Ok(found);
         }
         if columns.is_empty() {
@@ -129,6 +171,7 @@ impl NamedSearch {
     pub(super) fn next(&mut self, table: &OpenTable) -> rusqlite::Result<Option<KeyValue>> {
         let entry = match self {
             Self::Ordered(search) => return search.next(table),
+            Self::Partial(search) => return search.next(table),
             Self::Sorted(rows) => return rows.next(),
             Self::Indexed(index, hash, position) => return index.next(*hash, position),
             Self::Keys(rows) => rows.next().map_err(|failure| rows.session.fail(failure))?,

@@ -17,6 +17,7 @@ use super::super::shard_sql::in_shard;
 use super::conditions::Conditions;
 use super::keyed_rows::KeyedRows;
 use super::open_table::OpenTable;
+use super::plan::narrowed;
 use super::{ValueRange, read, warnings};
 use crate::run::value_ref;
 
@@ -24,6 +25,12 @@ use crate::run::value_ref;
 /// is not much slower than without an index.
 const SQL_INDEX_SCANS_MAX: usize = 10_000;
 pub(super) const SQL_INDEX_ENTRIES_MAX: usize = 100_000;
+
+/// The rows in the first batch of a search that may stop early.
+pub(super) const FIRST_BATCH_ROWS: usize = 32;
+
+/// How many entries of each index such a search reads for one row, which costs about as much.
+pub(super) const ENTRIES_PER_ROW: usize = 8;
 
 /// A join gives way to a hash join once it has done this much work, and as much as a scan.
 const JOIN_SEARCHES_MIN: usize = 256;
@@ -41,7 +48,7 @@ const STEP_SCAN_BYTES: usize = 256 * 1024;
 /// The most samples of another type's values in one table, and the key ranges and rows of each.
 const TYPE_SAMPLES_MAX: usize = 16;
 const TYPE_SAMPLE_RANGES: usize = 256;
-const TYPE_SAMPLE_ROWS: u32 = 20;
+const TYPE_SAMPLE_ROWS: usize = 20;
 
 #[derive(Default)]
 pub(super) struct IndexUsage {
@@ -89,27 +96,25 @@ struct IndexReader {
 /// The indexes that are read side by side.
 pub(super) struct IndexRace(Vec<IndexReader>);
 
-/// Returns the sorted keys of all rows that may match, or `None` if no stored index helps. An index
-/// must narrow a `required` column, if any.
-pub(super) fn search(
+/// Starts to read the indexes, unless no stored one helps. An index must narrow a `required`
+/// column, if any.
+pub(super) fn begin(
     table: &OpenTable,
     conditions: &Conditions,
     required: &[usize],
-) -> Result<Option<Vec<Key>>, Failure> {
+) -> Result<Option<IndexRace>, Failure> {
     if table.index_usage.lock().is_spent(table)? {
         return Ok(None);
     }
     let is_required = |column: &usize| required.is_empty() || required.contains(column);
-    let mut race = IndexRace::new(table, conditions, is_required)?;
+    let race = IndexRace::new(table, conditions, is_required)?;
     if race.0.iter().all(|reader| Some(reader.index) == table.primary_index()) {
         return Ok(None);
     }
-    {
-        let mut usage = table.index_usage.lock();
-        usage.searches += 1;
-        usage.reserve.get_or_insert_with(|| table.session.stop.remaining() * 3 / 4);
-    }
-    race.run(table, conditions, SQL_INDEX_ENTRIES_MAX)
+    let mut usage = table.index_usage.lock();
+    usage.searches += 1;
+    usage.reserve.get_or_insert_with(|| table.session.stop.remaining() * 3 / 4);
+    Ok(Some(race))
 }
 
 impl IndexRace {
@@ -129,6 +134,17 @@ impl IndexRace {
             }
         }
         Ok(Self(readers))
+    }
+
+    /// Returns the index that uses the most conditions.
+    pub(super) fn narrowest(&self, table: &OpenTable, conditions: &Conditions) -> Option<usize> {
+        let used = |index: &usize| narrowed(&table.indexes[*index].1, &conditions.terms).len();
+        self.0.iter().rev().map(|reader| reader.index).max_by_key(used)
+    }
+
+    /// Returns the keys that an index has found so far.
+    pub(super) fn keys_of(&self, index: usize) -> &[Key] {
+        self.0.iter().find(|reader| reader.index == index).map_or(&[], |reader| &reader.keys)
     }
 
     /// Reads on until an index is complete, and returns its sorted keys. Returns `None` once each
@@ -155,7 +171,7 @@ impl IndexRace {
                 break;
             }
             table.index_usage.lock().scans += reader.pending.len().min(STEP_SCANS);
-            let found = reader.step(&table.session)?;
+            let found = reader.step(&table.session, entries)?;
             table.index_usage.lock().entries += found.len();
             let keys = found.iter().map(|entry| table.rows.indexed_key(reader.index, entry));
             match keys.collect::<Option<Vec<_>>>() {
@@ -266,19 +282,20 @@ impl IndexReader {
 
     /// Returns a few entries, and none only if all ranges are empty.
     fn sample(mut self, session: &QuerySession) -> Result<Vec<KeyValue>, Failure> {
-        self.pending.iter_mut().for_each(|(_, scan)| scan.limit = TYPE_SAMPLE_ROWS);
         let mut entries = Vec::new();
         while entries.is_empty() && !self.pending.is_empty() {
-            entries = self.step(session)?;
+            entries = self.step(session, TYPE_SAMPLE_ROWS)?;
         }
-        entries.truncate(TYPE_SAMPLE_ROWS as usize);
+        entries.truncate(TYPE_SAMPLE_ROWS);
         Ok(entries)
     }
 
-    /// Reads the next page of some ranges.
-    fn step(&mut self, session: &QuerySession) -> Result<Vec<KeyValue>, Failure> {
+    /// Reads the next page of some ranges, of at most `limit` entries each.
+    fn step(&mut self, session: &QuerySession, limit: usize) -> Result<Vec<KeyValue>, Failure> {
         let scans = self.pending.split_off(self.pending.len().saturating_sub(STEP_SCANS));
-        let pages = read_pages(session, scans.clone())?;
+        let (mut limited, limit) = (scans.clone(), limit.try_into().unwrap_or(u32::MAX));
+        limited.iter_mut().for_each(|(_, scan)| scan.limit = scan.limit.min(limit));
+        let pages = read_pages(session, limited)?;
         let mut entries = Vec::new();
         for ((shard, scan), page) in scans.into_iter().zip(pages) {
             entries.extend(page.entries);

@@ -31,8 +31,8 @@ pub(super) struct OpenTable {
     /// The type flags of the values that were read from each column.
     pub(super) types: Vec<AtomicU8>,
     pub(super) indexes: Vec<(String, Vec<usize>)>,
-    /// See [`NamedTable::text_id_columns`].
-    text_ids: Vec<usize>,
+    /// See [`NamedTable::stored_id_columns`].
+    stored_ids: Vec<usize>,
     pub(super) index_usage: Mutex<IndexUsage>,
     pub(super) work: Mutex<TableWork>,
     /// The sets of columns that were searched. Each gets a hash index at its second search.
@@ -43,6 +43,8 @@ pub(super) struct OpenTable {
 #[derive(Default)]
 pub(super) struct TableWork {
     pub(super) rows_read: u64,
+    /// How many of them were asked for by id, which no index would make cheaper.
+    pub(super) ids_read: u64,
     /// The index of the latest search; `None` for a scan.
     pub(super) index: Option<usize>,
     /// The columns of an index that would serve the query.
@@ -60,7 +62,7 @@ impl OpenTable {
         Arc::new(Self {
             types: (0..listed.len() + SQL_ADDED_COLUMNS_MAX).map(|_| AtomicU8::new(0)).collect(),
             indexes: rows.indexes(),
-            text_ids: rows.text_id_columns(),
+            stored_ids: rows.stored_id_columns(),
             work: Mutex::default(),
             name,
             rows,
@@ -82,17 +84,27 @@ impl OpenTable {
 
     /// Returns the column by which indexes know this one.
     pub(super) fn indexed_column(&self, column: usize) -> usize {
-        if self.text_ids.contains(&column) { self.text_ids[0] } else { column }
+        if self.is_stored_id(column) { self.stored_ids[0] } else { column }
+    }
+
+    pub(super) fn is_stored_id(&self, column: usize) -> bool {
+        self.stored_ids.contains(&column)
+    }
+
+    /// Returns whether a column holds text that is different in each row.
+    pub(super) fn is_text_id(&self, column: usize) -> bool {
+        self.is_stored_id(column) && self.listed[column].1.starts_with("TEXT")
     }
 
     /// Returns the index that is the table itself. Only a table that has one orders its rows.
     pub(super) fn primary_index(&self) -> Option<usize> {
-        self.indexes.len().checked_sub(1).filter(|_| !self.text_ids.is_empty())
+        self.indexes.len().checked_sub(1).filter(|_| !self.stored_ids.is_empty())
     }
 
     pub(super) fn log_if_slow(&self, returned: u64) {
         let work = self.work.lock();
-        let Some(slow) = SlowQuery::of(work.rows_read, returned) else { return };
+        let searched = work.rows_read.saturating_sub(work.ids_read);
+        let Some(slow) = SlowQuery::of(searched, returned) else { return };
         let columns = self.columns();
         let is_new = !self.indexes.iter().any(|(_, columns)| columns.starts_with(&work.helpful));
         let helpful = work

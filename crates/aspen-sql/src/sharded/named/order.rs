@@ -9,10 +9,9 @@ use super::open_table::OpenTable;
 use super::plan::{SearchTerm, TermOperator, narrowed};
 use crate::vtab::IndexInfo;
 
-/// The flags in the number of a plan. Its higher bits count the index from 1.
-const OPTIONAL: c_int = 1;
-const NOT_NULL: c_int = 2;
-const INDEX_SHIFT: c_int = 2;
+/// The flag in the number of a plan. Its higher bits count the index from 1.
+const NOT_NULL: c_int = 1;
+const INDEX_SHIFT: c_int = 1;
 
 #[derive(Clone, Copy)]
 pub(super) struct OrderTerm {
@@ -24,8 +23,6 @@ pub(super) struct OrderPlan {
     /// The first term is on the column of the index that follows its equalities.
     pub(super) terms: Vec<OrderTerm>,
     pub(super) index: usize,
-    /// Whether any order will do. Following the index then only lets a `LIMIT` stop early.
-    pub(super) is_optional: bool,
     /// Whether the first term's column cannot be null.
     pub(super) is_not_null: bool,
 }
@@ -46,7 +43,7 @@ pub(super) fn wanted(
     for (column, direction) in info.order() {
         let column = table.indexed_column(usize::try_from(column - 1).ok()?);
         order.extend((!is_fixed(column)).then_some(OrderTerm { column, direction }));
-        if table.rows.is_id(column) {
+        if table.is_text_id(column) {
             break;
         }
     }
@@ -62,38 +59,29 @@ impl OrderPlan {
         is_join: bool,
     ) -> Option<Self> {
         let (primary, order) = (table.primary_index()?, wanted(table, info, terms)?);
-        let is_optional = order.is_empty();
-        let stops_early = match is_optional {
-            true => info.has_limit() && info.first_order().is_none(),
-            false => table.text.may_stop_early() && !info.is_grouping(),
-        };
+        if order.is_empty() || !table.text.may_stop_early() || info.is_grouping() {
+            return None;
+        }
         let has = |column: &usize, test: fn(&SearchTerm) -> bool| {
             terms.iter().any(|term| term.column == *column && test(term))
         };
         let plans = table.indexes.iter().enumerate().filter_map(|(index, (_, columns))| {
             let equal = columns.iter().take_while(|it| has(it, |term| term.is_equality())).count();
-            let (used, direction) = (narrowed(columns, terms), ScanOrder::Forward);
-            let order = match is_optional {
-                true if used.is_empty() || index == primary => return None,
-                true => vec![OrderTerm { column: *columns.get(equal)?, direction }],
-                false => order.clone(),
-            };
             let first = columns.iter().take(equal + 1).position(|it| *it == order[0].column)?;
             let is_looked_up = |column| has(column, |term| term.operator == TermOperator::Lookup);
             let pairs = columns[first..].iter().zip(&order);
             let followed = pairs.take_while(|(column, term)| **column == term.column).count();
-            let rank = (used.len(), followed, index == primary);
-            (!is_join || columns[..first].iter().any(is_looked_up)).then_some((rank, index, order))
+            let rank = (narrowed(columns, terms).len(), followed, index == primary);
+            (!is_join || columns[..first].iter().any(is_looked_up)).then_some((rank, index))
         });
-        let (_, index, terms) = plans.filter(|_| stops_early).max_by_key(|(rank, ..)| *rank)?;
-        let is_not_null = info.excludes_null(c_int::try_from(terms[0].column + 1).ok()?);
-        Some(Self { terms, index, is_optional, is_not_null })
+        let (_, index) = plans.max_by_key(|(rank, _)| *rank)?;
+        let is_not_null = info.excludes_null(c_int::try_from(order[0].column + 1).ok()?);
+        Some(Self { terms: order, index, is_not_null })
     }
 
     pub(super) fn number(&self) -> c_int {
-        let flag = |is_set: bool, flag: c_int| if is_set { flag } else { 0 };
         let index = c_int::try_from(self.index + 1).unwrap_or_default();
-        index << INDEX_SHIFT | flag(self.is_optional, OPTIONAL) | flag(self.is_not_null, NOT_NULL)
+        index << INDEX_SHIFT | if self.is_not_null { NOT_NULL } else { 0 }
     }
 
     pub(super) fn words(&self) -> impl Iterator<Item = String> {
@@ -110,7 +98,6 @@ impl OrderPlan {
         Some(Self {
             index: usize::try_from((number >> INDEX_SHIFT) - 1).ok()?,
             terms: plan.split(' ').skip(conditions).map_while(term).collect(),
-            is_optional: number & OPTIONAL != 0,
             is_not_null: number & NOT_NULL != 0,
         })
     }

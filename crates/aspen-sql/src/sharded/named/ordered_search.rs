@@ -12,19 +12,17 @@ use aspen_core::{Key, KeyValue, SqlValue};
 use super::super::session::Failure;
 use super::ValueRange;
 use super::conditions::{Conditions, only};
-use super::cursor::NamedSearch;
-use super::index_search::{IndexRace, SQL_INDEX_ENTRIES_MAX, sample_other_types};
+use super::cursor::{NamedSearch, RowsNeeded};
+use super::index_search::{
+    ENTRIES_PER_ROW, FIRST_BATCH_ROWS, IndexRace, SQL_INDEX_ENTRIES_MAX, sample_other_types,
+};
 use super::merged_entries::{MergedEntries, OrderedEntry};
 use super::open_table::OpenTable;
 use super::order::{OrderPlan, OrderTerm};
 use super::sorted_rows::SortedRows;
 
-/// The rows in the first batch. Each further batch has twice as many.
-const FIRST_BATCH_ROWS: usize = 32;
+/// Each batch has twice the rows of the one before, up to this many.
 const BATCH_ROWS_MAX: usize = 512;
-
-/// How many entries of each other index are read for one row, which costs about as much.
-const RIVAL_ENTRIES_PER_ROW: usize = 8;
 
 pub(super) struct OrderedSearch {
     plan: OrderPlan,
@@ -67,8 +65,7 @@ impl OrderedSearch {
         let earlier = columns.iter().take_while(|column| **column != first.column);
         let earlier: Option<Vec<_>> = earlier.map(|column| conditions.ranges(*column)).collect();
         let used = &columns[..earlier.as_ref().map_or(0, |earlier| earlier.len() + 1)];
-        let rivals =
-            IndexRace::new(table, &conditions, |it| plan.is_optional || !used.contains(it))?;
+        let rivals = IndexRace::new(table, &conditions, |it| !used.contains(it))?;
         let (batch, delivered) = (NamedSearch::keys(table, Vec::new()), Delivered::default());
         let (merges, is_last_batch, batch_rows) = (Vec::new(), false, FIRST_BATCH_ROWS);
         let mut search =
@@ -100,17 +97,8 @@ impl OrderedSearch {
     }
 
     pub(super) fn next(&mut self, table: &OpenTable) -> rusqlite::Result<Option<KeyValue>> {
-        let first = self.plan.terms[0];
         loop {
             match self.batch.next(table)? {
-                // The rest of the rows is not sorted, and so has not been filtered yet.
-                Some(entry) if self.is_last_batch && self.plan.is_optional => {
-                    if self.delivered.count == 0
-                        || self.delivered.lacks(first, &entry, &table.decode(&entry)?)
-                    {
-                        return Ok(Some(entry));
-                    }
-                }
                 None if !self.is_last_batch => self.start_batch(table)?,
                 entry => return Ok(entry),
             }
@@ -131,22 +119,18 @@ impl OrderedSearch {
             NextBatch::Rest(keys) => {
                 let rows = match keys {
                     Some(keys) => Some(NamedSearch::keys(table, keys)),
-                    None => NamedSearch::indexed(table, &self.conditions, &[])?,
+                    None => NamedSearch::indexed(table, &self.conditions, &[], RowsNeeded::All)?,
                 };
                 let rows = rows.unwrap_or_else(|| NamedSearch::all(table));
-                if self.plan.is_optional {
-                    rows
-                } else {
-                    let is_new = |entry: &_, row: &_| self.delivered.lacks(order[0], entry, row);
-                    NamedSearch::Sorted(Box::new(SortedRows::build(table, order, rows, is_new)?))
-                }
+                let is_new = |entry: &_, row: &_| self.delivered.lacks(order[0], entry, row);
+                NamedSearch::Sorted(Box::new(SortedRows::build(table, order, rows, is_new)?))
             }
         };
         Ok(())
     }
 
     fn next_batch(&mut self, table: &OpenTable) -> Result<NextBatch, Failure> {
-        let entries = (self.delivered.count + self.batch_rows) * RIVAL_ENTRIES_PER_ROW;
+        let entries = (self.delivered.count + self.batch_rows) * ENTRIES_PER_ROW;
         if let Some(keys) = self.rivals.run(table, &self.conditions, entries)? {
             return Ok(NextBatch::Rest(Some(keys)));
         }

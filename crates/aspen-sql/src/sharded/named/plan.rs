@@ -1,11 +1,19 @@
 //! Chooses the conditions that a named table's cursor receives, and estimates its rows.
 
+use std::collections::BTreeSet;
+
 use super::open_table::OpenTable;
 use super::order::{self, OrderPlan};
 use crate::vtab::{ConstraintOperator, IndexInfo};
 
 const SCAN_ROWS: f64 = 1_000_000.0;
 const JOIN_ROWS: f64 = 10.0;
+
+/// The assumed ratio of all rows to those that have one value in a column.
+const EQUALITY_FACTOR: f64 = 100.0;
+
+/// The assumed cost of a join without a stored index, relative to one with it.
+const HASH_JOIN_COST: f64 = 5.0;
 
 /// The assumed part of the rows that a query reads if they come in its order. It makes such a table
 /// the outer one of a join, unless the other has a selective condition.
@@ -22,9 +30,11 @@ pub(super) enum TermOperator {
     From,
     Below,
     UpTo,
+    /// Only on a text id.
+    Glob,
 }
 
-const SYMBOLS: [(TermOperator, &str); 8] = [
+const SYMBOLS: [(TermOperator, &str); 9] = [
     (TermOperator::Equal, "="),
     (TermOperator::Lookup, "=?"),
     (TermOperator::In, "in"),
@@ -33,6 +43,7 @@ const SYMBOLS: [(TermOperator, &str); 8] = [
     (TermOperator::From, ">="),
     (TermOperator::Below, "<"),
     (TermOperator::UpTo, "<="),
+    (TermOperator::Glob, "glob"),
 ];
 
 /// A condition on a column. Its value is an argument of the search.
@@ -109,32 +120,37 @@ pub(super) fn choose(table: &OpenTable, info: &mut IndexInfo<'_>) -> rusqlite::R
     let names = indexes.iter().map(|(name, _)| format!("using {}", name.escape_debug()));
     let mut words: Vec<_> = chosen.iter().map(|(_, term)| term.word()).collect();
     words.extend(order.iter().flat_map(OrderPlan::words).chain(names));
-    let promised = order.as_ref().filter(|order| !order.is_optional);
-    if let Some(order) = promised {
+    if let Some(order) = &order {
         words.push(format!("ordered by {}", table.indexes[order.index].0.escape_debug()));
         info.set_ordered();
     }
     info.set_plan(order.as_ref().map_or(0, OrderPlan::number), &words.join(" "))?;
-    let narrow = |rows: f64, (_, term): &(usize, SearchTerm)| {
-        rows / if term.is_equality() && is_indexed(term.column) { 100.0 } else { 4.0 }
-    };
-    // Each part of `a = 1 OR a = 2` also sees the whole as `a IN (1, 2)`, which narrows no further.
-    let mut distinct = chosen.clone();
-    distinct.sort_by_key(|(_, term)| (term.column, term.is_equality()));
-    distinct.dedup_by(|(_, one), (_, other)| {
-        one.column == other.column && one.is_equality() && other.is_equality()
-    });
+    let has_other_equality = terms.iter().any(|it| it.is_equality() && !is_indexed(it.column));
+    let is_looked_up =
+        |it: &SearchTerm| it.operator == TermOperator::Lookup && is_indexed(it.column);
     // A join ranks above any filter, so that SQLite avoids the product of two tables.
-    let rows = match by_id {
-        Some(_) => 1.0,
-        None if is_join => JOIN_ROWS,
+    let (read, returned) = match by_id {
+        Some(_) => (1.0, 1.0),
+        None if is_join && terms.iter().any(is_looked_up) => (JOIN_ROWS, JOIN_ROWS),
+        None if is_join => (HASH_JOIN_COST * JOIN_ROWS, JOIN_ROWS),
         None => {
-            let all = if promised.is_some() { SCAN_ROWS * ORDERED_FRACTION } else { SCAN_ROWS };
-            distinct.iter().fold(all, narrow).max(10.0 * JOIN_ROWS)
+            let all = if order.is_some() { SCAN_ROWS * ORDERED_FRACTION } else { SCAN_ROWS };
+            let read = rows_read(all, &chosen, is_indexed).max(10.0 * JOIN_ROWS);
+            (read, if has_other_equality { read / EQUALITY_FACTOR } else { read })
         }
     };
-    info.set_estimate(rows as i64, rows * 100.0);
+    info.set_estimate(returned as i64, read * 100.0);
     Ok(())
+}
+
+/// Estimates how many of `all` rows the terms leave to be read.
+fn rows_read(all: f64, terms: &[(usize, SearchTerm)], is_indexed: impl Fn(usize) -> bool) -> f64 {
+    // Each part of `a = 1 OR a = 2` also sees the whole as `a IN (1, 2)`, which narrows no further.
+    let distinct = BTreeSet::from_iter(terms.iter().map(|(_, it)| (it.column, it.is_equality())));
+    let equal = distinct.iter().filter(|(_, is_equality)| *is_equality);
+    let equal = equal.map(|(column, _)| if is_indexed(*column) { EQUALITY_FACTOR } else { 4.0 });
+    let bounds = terms.iter().filter(|(_, term)| !term.is_equality()).map(|_| 4.0);
+    all / equal.chain(bounds).product::<f64>()
 }
 
 /// Remembers the columns of an index for the conditions: equalities, then the order or one range.
@@ -144,7 +160,7 @@ fn note_helpful_index(table: &OpenTable, info: &IndexInfo<'_>, terms: &[SearchTe
     let range = terms.iter().find(|term| !term.is_equality()).filter(|_| later.is_empty());
     later.extend(range.map(|term| term.column));
     let equal = terms.iter().filter(|term| term.is_equality()).map(|term| term.column);
-    let columns = Vec::from_iter(equal.chain(later).filter(|column| !table.rows.is_id(*column)));
+    let columns = Vec::from_iter(equal.chain(later).filter(|it| !table.is_stored_id(*it)));
     let helpful = &mut table.work.lock().helpful;
     if columns.len() > helpful.len() {
         *helpful = columns;
@@ -173,6 +189,8 @@ fn usable(table: &OpenTable, info: &IndexInfo<'_>) -> Vec<(usize, SearchTerm)> {
             ConstraintOperator::From => TermOperator::From,
             ConstraintOperator::Below => TermOperator::Below,
             ConstraintOperator::UpTo => TermOperator::UpTo,
+            ConstraintOperator::Glob if table.is_text_id(column) => TermOperator::Glob,
+            ConstraintOperator::Is if table.is_text_id(column) => TermOperator::Lookup,
             ConstraintOperator::Is if !table.rows.is_id(column) => TermOperator::Is,
             ConstraintOperator::Is | ConstraintOperator::Like | ConstraintOperator::Glob => {
                 return None;

@@ -11,15 +11,16 @@ use aspen_core::{
     SqlRequest,
 };
 use aspen_layers::document::{CollectionOptions, Collections, DocumentId, DocumentIndex};
+use aspen_layers::table::TableKeys;
 use aspen_storage::{QueriedShards, ShardedSql};
 use aspen_txn::Database;
 use async_trait::async_trait;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use super::*;
 
 /// Each query, and the rows of its answer.
-const QUERIES: [(&str, usize); 12] = [
+const QUERIES: [(&str, usize); 27] = [
     ("SELECT * FROM t WHERE tenant = 1 AND id = '00007'", 1),
     ("SELECT * FROM t WHERE id IN ('00007', '00009')", 2),
     ("SELECT * FROM t WHERE id >= '00100' AND id < '00120'", 20),
@@ -36,6 +37,21 @@ const QUERIES: [(&str, usize); 12] = [
          WHERE a.tenant = 1 AND a.created < 60",
         20,
     ),
+    ("SELECT * FROM t WHERE id IS '00007'", 1),
+    ("SELECT * FROM t WHERE id GLOB '0001?'", 10),
+    ("SELECT * FROM t WHERE id IN ('00007', '00009') ORDER BY tenant COLLATE NOCASE", 2),
+    ("SELECT * FROM t WHERE tenant = 1 AND created % 2 = 0 LIMIT 10", 10),
+    ("SELECT * FROM e WHERE key = 1 AND EXISTS (SELECT 1 FROM t WHERE tenant = e.key)", 1),
+    ("SELECT (SELECT id FROM t WHERE tenant = e.key) FROM e WHERE key = 1", 1),
+    ("SELECT count(*) FROM s JOIN t ON t.tenant = s.id WHERE s.name = 'n4'", 1),
+    ("SELECT max(id) FROM n", 1),
+    ("SELECT * FROM n WHERE id > 98 ORDER BY id LIMIT 20", 20),
+    ("SELECT CAST(id AS REAL) FROM n WHERE id = 7", 1),
+    ("SELECT * FROM n WHERE id = CAST('7' AS INT)", 1),
+    ("SELECT min(key) FROM e", 1),
+    ("SELECT * FROM e ORDER BY key DESC LIMIT 20", 20),
+    ("SELECT * FROM e WHERE key BETWEEN 95 AND 104.5", 10),
+    ("SELECT * FROM e WHERE key = CAST('7' AS INT)", 1),
 ];
 
 #[derive(Default)]
@@ -66,19 +82,36 @@ impl QueriedShards for CountedShard {
     }
 }
 
-async fn keys_read(documents: usize) -> Vec<usize> {
-    let shard = Arc::new(CountedShard::default());
-    let database = Database::new(shard.store.clone());
-    let indexes = vec![DocumentIndex::new("by_tenant").field("tenant").field("created")];
-    let options = CollectionOptions { indexes, ..CollectionOptions::default() };
-    let tickets = Collections::default().create(&database, ["t"], options).await.unwrap();
-    let all = Vec::from_iter((0..documents).map(|n| {
-        let id = format!("{n:05}");
-        (DocumentId::new(&id).unwrap(), json!({"id": id, "tenant": n % 3, "created": n}))
-    }));
+/// Creates a collection whose ids repeat the field `id`.
+async fn collection(database: &Database, name: &str, index: &[&str], documents: Vec<Json>) {
+    let index = index.iter().fold(DocumentIndex::new("i"), |index, path| index.field(*path));
+    let options = CollectionOptions::default().index(index);
+    let created = Collections::default().create(database, [name], options).await.unwrap();
+    let id = |fields: &Json| DocumentId::new(fields["id"].to_string().trim_matches('"')).unwrap();
+    let all = Vec::from_iter(documents.into_iter().map(|fields| (id(&fields), fields)));
     for batch in all.chunks(1_000) {
-        database.run(async |tx| tickets.insert_many(&tx, batch).await).await.unwrap();
+        database.run(async |tx| created.insert_many(&tx, batch).await).await.unwrap();
     }
+}
+
+async fn fill(database: &Database, count: i64) {
+    let ticket = |n| json!({"id": format!("{n:05}"), "tenant": n % 3, "created": n});
+    collection(database, "t", &["tenant", "created"], (0..count).map(ticket).collect()).await;
+    collection(database, "n", &["id"], (0..count).map(|n| json!({"id": n})).collect()).await;
+    let named = (0..5).map(|n| json!({"id": n, "name": format!("n{n}")}));
+    collection(database, "s", &["unused"], named.collect()).await;
+    let table = TableKeys::new(&Namespace::default(), "e");
+    let keys = Vec::from_iter((0..count).map(|n| table.subspace().pack(&(n,)).unwrap()));
+    for batch in keys.chunks(1_000) {
+        let tx = database.begin();
+        batch.iter().for_each(|key| tx.set(key.clone(), "0".try_into().unwrap()).unwrap());
+        tx.commit().await.unwrap();
+    }
+}
+
+async fn keys_read(rows: i64) -> Vec<usize> {
+    let shard = Arc::new(CountedShard::default());
+    fill(&Database::new(shard.store.clone()), rows).await;
     let mut counts = Vec::new();
     for (query, rows) in QUERIES {
         let (sql, names) = (ShardedSql::default(), ShardedSql::names_in(query));
@@ -97,6 +130,7 @@ async fn keys_read(documents: usize) -> Vec<usize> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_short_answer_reads_as_many_keys_in_a_collection_of_ten_times_the_size() {
     let (small, large) = (keys_read(900).await, keys_read(9_000).await);
-    assert_eq!(small, large);
-    assert!(large.iter().all(|keys| (1..500).contains(keys)), "{large:?}");
+    for (((query, _), small), large) in QUERIES.iter().zip(small).zip(large) {
+        assert!(small == large && (1..500).contains(&large), "{query}: {small} and {large} keys");
+    }
 }
