@@ -82,9 +82,8 @@ fn tests_on_oldest() -> Outcome {
     copy.args(["-a", "Cargo.toml", "Cargo.lock", "crates", "tests", "xtask"]).arg(&directory);
     run(copy.current_dir(workspace::root()))?;
     run(&mut within(&directory, &["update", "rusqlite", "--precise", OLDEST_RUSQLITE]))?;
-    let tests =
-        ["test", "--tests", "-p", "aspen-storage", "-p", "aspen-sql", "--", "--skip", "slow_"];
-    run(&mut within(&directory, &tests))
+    let tests = ["test", "--tests", "--no-fail-fast", "-p", "aspen-storage", "-p", "aspen-sql"];
+    run(within(&directory, &tests).args(["--", "--skip", "slow_"]))
 }
 
 fn within(directory: &Path, arguments: &[&str]) -> Command {

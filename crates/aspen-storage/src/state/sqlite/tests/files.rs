@@ -46,10 +46,16 @@ async fn a_closed_state_comes_back() {
     assert!(matches!(late, Err(StateError::Stopped(_))));
 }
 
-/// SQLite's count is that of the process, which nextest starts for each test.
 #[tokio::test]
 #[allow(unsafe_code, reason = "rusqlite has no interface for SQLite's memory")]
 async fn a_closed_state_has_nothing_left_to_free_in_sqlite() {
+    // SQLite's count is that of the process, which `cargo test` shares among tests.
+    if !std::env::args().any(|argument| argument == "--exact") {
+        let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
+        let output = alone.args(["--exact", std::thread::current().name().unwrap()]).output();
+        let report = String::from_utf8(output.unwrap().stdout).unwrap();
+        return assert!(report.contains("ok. 1 passed"), "{report}");
+    }
     // SAFETY: the function takes no arguments, and may be called at any time.
     let used = || unsafe { rusqlite::ffi::sqlite3_memory_used() };
     let dir = tempfile::tempdir().unwrap();
