@@ -31,7 +31,10 @@ pub(super) fn key_from_sql(value: &SqlValue, example: &Element) -> Option<Elemen
 fn key_from_json(json: &Json, example: &Element) -> Option<Element> {
     Some(match (json, example) {
         (Json::String(text), Element::String(_)) => text.as_str().into(),
-        (Json::String(text), Element::Integer(_)) => text.parse::<i128>().ok()?.into(),
+        // SQL shows only larger integers as text.
+        (Json::String(text), Element::Integer(_)) => {
+            text.parse::<i128>().ok().filter(|number| i64::try_from(*number).is_err())?.into()
+        }
         (Json::String(text), Element::Uuid(_)) => {
             let number = u128::from_str_radix(&text.replace('-', ""), 16).ok()?;
             Uuid::from_bytes(number.to_be_bytes()).into()

@@ -34,6 +34,12 @@ pub(super) fn entry_ranges(table: &TableKeys, values: &[ValueRange]) -> Option<V
     Some(disjoint(ranges))
 }
 
+/// Returns the keys whose types sort after that of a key.
+pub(super) fn later_types(table: &TableKeys, key: &Element) -> KeyRange {
+    let start = [&table.subspace().prefix()[..], &[key.codes().1 + 1]].concat().into();
+    KeyRange { start, ..table.all() }
+}
+
 /// Returns the SQL value of a key, if its type is stored in that order.
 pub(super) fn ordered_value(key: Element) -> Option<SqlValue> {
     match &key {
@@ -47,7 +53,7 @@ impl OrderedType {
     fn all(table: &TableKeys) -> Option<[Self; 4]> {
         let at = |key: &Element| Some(table.subspace().pack(&(key,)).ok()?.into_bytes());
         let whole = |least: Element| {
-            let end = [&table.subspace().prefix()[..], &[least.codes().1 + 1]].concat();
+            let end = later_types(table, &least).start;
             Some(Self { keys: KeyRange::half_open(at(&least)?, end), least })
         };
         // SQL shows larger integers as text.

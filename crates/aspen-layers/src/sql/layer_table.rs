@@ -11,6 +11,7 @@ use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 use self::clashes::NameClashes;
 use super::documents::{CompleteIndex, StoredDocuments};
 use super::entries::{key_from_sql, key_to_sql};
+use super::entry_ranges::later_types;
 use super::json::{JsonField, field_names, fields, to_sql};
 use crate::Namespace;
 use crate::models::field_list::{FieldList, integer_id, is_column_name};
@@ -37,7 +38,7 @@ pub struct LayerTable {
 
 enum RowSource {
     Documents(StoredDocuments),
-    /// A typed table and its first key, which shows the type of all keys.
+    /// A typed table, and one of its keys if all have that type.
     Entries(TableKeys, Option<Element>),
 }
 
@@ -155,8 +156,8 @@ impl LayerTable {
                 documents.key(&id.to_string())
             }
             (RowSource::Documents(_), _) => None,
-            (RowSource::Entries(keys, first), _) => {
-                keys.subspace().pack(&(key_from_sql(id, first.as_ref()?)?,)).ok()
+            (RowSource::Entries(keys, example), _) => {
+                keys.subspace().pack(&(key_from_sql(id, example.as_ref()?)?,)).ok()
             }
         }
     }
@@ -258,14 +259,18 @@ impl RowSource {
         let table = |name| {
             let keys = TableKeys::new(namespace, name);
             let first = read(keys.all(), 1)?.pop().and_then(|entry| keys.decode(&entry.key).ok());
-            Ok::<_, SqlError>(Self::Entries(keys, first))
+            let Some(first) = first else { return Ok(None) };
+            let has_one_type = read(later_types(&keys, &first), 1)?.is_empty();
+            Ok::<_, SqlError>(Some(Self::Entries(keys, has_one_type.then_some(first))))
         };
         match name.split_once(':') {
             Some(("collection", name)) => collection(name),
-            Some(("table", name)) => table(name).map(Some),
+            Some(("table", name)) => {
+                Ok(table(name)?
+                    .or_else(|| Some(Self::Entries(TableKeys::new(namespace, name), None))))
+            }
             _ => match (collection(name)?, table(name)?) {
-                (collection, Self::Entries(_, None)) => Ok(collection),
-                (None, table) => Ok(Some(table)),
+                (found, None) | (None, found) => Ok(found),
                 _ => Err(SqlError::InvalidSql(format!(
                     "ambiguous table name: write \"collection:{name}\" or \"table:{name}\""
                 ))),

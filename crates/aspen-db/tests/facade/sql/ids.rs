@@ -55,6 +55,26 @@ async fn typed_keys_agree_with_plain_sqlite() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lookup_finds_keys_of_every_type() {
+    let db = open(1).await;
+    db.table::<String, u8>("t").put("a".to_owned(), &0).await.unwrap();
+    db.table::<Uuid, u8>("t").put(Uuid::from_bytes([1; 16]), &0).await.unwrap();
+    db.table::<(u8, u8), u8>("t").put((1, 2), &0).await.unwrap();
+    db.table::<u8, u8>("u").put(5, &0).await.unwrap();
+    db.table::<bool, u8>("u").put(true, &0).await.unwrap();
+    db.table::<(u8, u8), u8>("v").put((0, 0), &0).await.unwrap();
+    db.table::<(u8, String), u8>("v").put((1, "2".to_owned()), &0).await.unwrap();
+    for table in ["t", "u", "v"] {
+        let keys = db.sql(format!("SELECT key FROM {table}")).await.unwrap();
+        for key in keys.rows() {
+            let query = format!("SELECT key FROM {table} WHERE key = ?");
+            let found = db.sql_with(query, [key[0].clone()]).await.unwrap();
+            assert_eq!(found.rows().concat(), key[..]);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_index_on_integer_ids_agrees_with_plain_sqlite() {
     let db = open(1).await;
     let documents = (-5..60).map(|n| (n * 2, json!({"id": n * 2})));
