@@ -35,7 +35,7 @@ pub(crate) struct LaunchArguments {
     /// build.
     #[arg(long, conflicts_with = "release")]
     debug: bool,
-    /// Build optimized binaries. This takes about twice as long as the default build.
+    /// Build optimized binaries. This takes longer than the default build.
     #[arg(long)]
     release: bool,
 }
