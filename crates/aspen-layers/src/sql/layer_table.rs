@@ -266,8 +266,8 @@ impl RowSource {
         match name.split_once(':') {
             Some(("collection", name)) => collection(name),
             Some(("table", name)) => {
-                Ok(table(name)?
-                    .or_else(|| Some(Self::Entries(TableKeys::new(namespace, name), None))))
+                let empty = || Self::Entries(TableKeys::new(namespace, name), None);
+                Ok(Some(table(name)?.unwrap_or_else(empty)))
             }
             _ => match (collection(name)?, table(name)?) {
                 (found, None) | (None, found) => Ok(found),

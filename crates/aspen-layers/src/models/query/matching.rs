@@ -12,7 +12,7 @@ use crate::tuple::Element;
 /// are tested record by record.
 pub const QUERY_RANGES_MAX: usize = 1_000;
 
-/// The most alternatives of one condition that are matched to an index one by one.
+/// The most conditions, and alternatives of each, that are matched to an index one by one.
 const ALTERNATIVES_MAX: usize = 16;
 
 /// The part of an index that contains every record that can match a query.
@@ -68,11 +68,11 @@ impl IndexMatch {
         conjuncts: &[&Predicate],
         split: &[&Predicate],
     ) -> Result<Self, IndexError> {
-        for condition in split {
-            let any = match condition {
-                Predicate::Or(any) if any.len() <= ALTERNATIVES_MAX => any,
-                _ => continue,
-            };
+        let split = split.iter().filter_map(|condition| match condition {
+            Predicate::Or(any) if any.len() <= ALTERNATIVES_MAX => Some((condition, any)),
+            _ => None,
+        });
+        for (condition, any) in split.take(ALTERNATIVES_MAX) {
             let (mut ranges, mut fixed) = (Vec::new(), self.fixed);
             for alternative in any {
                 let own = Vec::from_iter(alternative.conjuncts());
