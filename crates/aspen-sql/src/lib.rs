@@ -28,7 +28,7 @@ pub mod local {
     pub use crate::heap::count_query_memory;
     pub use crate::permits::{QueryPermit, QueryPermits, closed};
     pub use crate::run::{answer, configure};
-    pub use crate::sharded::ShardState;
+    pub use crate::sharded::{ShardState, glob_range};
     pub use crate::stop::StopSignal;
     pub use crate::temporary_files::count_if_temporary;
     pub use crate::views::Views;

@@ -44,6 +44,7 @@ use self::shard_name::ShardName;
 #[doc(hidden)]
 pub use self::statement::QueryAccess;
 use self::streaming::PausedQueries;
+pub use self::wanted::glob_range;
 use super::errors::store_error;
 use super::permits::QueryPermits;
 use super::run::{answer, configure};

@@ -67,6 +67,12 @@ impl OrderedType {
     fn within(&self, table: &TableKeys, (low, high): &ValueRange) -> Option<KeyRange> {
         let own = class(&key_to_sql(self.least.clone()));
         let mut range = self.keys.clone();
+        // SQLite derives such a bound from a `GLOB`, although the pattern matches blobs too.
+        let is_blob = matches!(self.least, Element::Bytes(_));
+        let high = match high {
+            Excluded(SqlValue::Text(_)) if is_blob => &Unbounded,
+            high => high,
+        };
         for (bound, beyond) in [(low, Ordering::Greater), (high, Ordering::Less)] {
             let Some(value) = value_of(bound) else { continue };
             if class(value).cmp(&own) == beyond {

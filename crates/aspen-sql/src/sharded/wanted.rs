@@ -40,7 +40,7 @@ impl Wanted {
             (Condition::Shard, ValueRef::Integer(shard)) => self.shard = Some(shard),
             (Condition::Shard, _) => {}
             (Condition::Glob, ValueRef::Text(pattern) | ValueRef::Blob(pattern)) => {
-                self.within(&KeyRange::prefix(prefix(pattern, b"*?[\0")));
+                self.within(&glob_range(pattern));
             }
             (Condition::Like, ValueRef::Text(pattern) | ValueRef::Blob(pattern)) => {
                 self.within(&ignoring_case(&prefix(pattern, b"%_\0")));
@@ -87,6 +87,11 @@ impl Wanted {
             None => end,
         });
     }
+}
+
+/// Returns a range with every key that matches a `GLOB` pattern.
+pub fn glob_range(pattern: &[u8]) -> KeyRange {
+    KeyRange::prefix(prefix(pattern, b"*?[\0"))
 }
 
 /// The bytes of a pattern before the first that stands for others, or ends it. SQLite reads invalid

@@ -24,6 +24,9 @@ pub enum ConstraintOperator {
 }
 
 /// A usable condition on a column, which compares byte by byte.
+///
+/// For a `GLOB` with a prefix, SQLite adds a `From` and a `Below` with text. Blobs that match the
+/// pattern are outside of those bounds, so a `Below` with text must not exclude any blob.
 pub struct IndexConstraint<'a> {
     /// Its number among all constraints.
     pub place: usize,

@@ -7,6 +7,7 @@ use super::*;
 
 const OPERANDS: &str = "-3|0|7|7.0|7.5|-2.5|1e300|9223372036854775807|''|'7'|'k1'|x'01'|NULL|\
     CAST('7' AS INT)|CAST(7 AS TEXT)|'00000000-0000-0000-0000-000000000005'";
+const PATTERNS: [&str; 5] = ["GLOB 'k1*'", "GLOB 'k?'", "GLOB '1*'", "GLOB '-*'", "LIKE 'K1%'"];
 
 /// Compares queries on a column whose values are distinct.
 async fn compare(db: &Aspen, table: &str, column: &str) {
@@ -21,7 +22,9 @@ async fn compare(db: &Aspen, table: &str, column: &str) {
     let comparisons = OPERANDS.split('|').flat_map(|operand| {
         ["=", "<", ">="].map(|operator| format!("{column} {operator} {operand}"))
     });
-    for (number, condition) in comparisons.chain(["1".to_owned(), "2".to_owned()]).enumerate() {
+    let patterns = PATTERNS.map(|pattern| format!("{column} {pattern}"));
+    let conditions = comparisons.chain(patterns).chain(["1".to_owned(), "2".to_owned()]);
+    for (number, condition) in conditions.enumerate() {
         let (direction, extreme) = [("ASC", "max"), ("DESC", "min")][number % 2];
         let rows = format!("FROM {table} WHERE {condition}");
         for query in [
@@ -45,6 +48,7 @@ async fn typed_keys_agree_with_plain_sqlite() {
         let uuid = Uuid::from_bytes(u128::from(n).to_be_bytes());
         db.table::<Uuid, u8>("t").put(uuid, &n).await.unwrap();
     }
+    db.table::<Vec<u8>, u8>("t").put(b"k1".to_vec(), &0).await.unwrap();
     db.table::<i64, u8>("t").put(i64::MAX, &0).await.unwrap();
     db.table::<String, u8>("t").put("07".to_owned(), &0).await.unwrap();
     compare(&db, "t", "key").await;

@@ -4,6 +4,7 @@ use std::ffi::{CString, c_int};
 use std::sync::Arc;
 
 use aspen_core::{KeyRange, ScanOrder};
+use aspen_sql::local::glob_range;
 use aspen_sql::local::vtab::{
     self, ConstraintOperator, IndexInfo, SearchArguments, TableCursor, VirtualTable,
 };
@@ -19,12 +20,13 @@ use crate::state::sqlite::runs::{Cursor, Runs, Snapshot};
 const KEY_COLUMN: c_int = 0;
 
 /// The letters by which a plan lists its constraints.
-const OPERATORS: [(ConstraintOperator, char); 5] = [
+const OPERATORS: [(ConstraintOperator, char); 6] = [
     (ConstraintOperator::Equal, '='),
     (ConstraintOperator::Above, '>'),
     (ConstraintOperator::From, '['),
     (ConstraintOperator::Below, '<'),
     (ConstraintOperator::UpTo, ']'),
+    (ConstraintOperator::Glob, '*'),
 ];
 
 /// The rows that the planner assumes, as SQLite does for a table without statistics.
@@ -168,6 +170,13 @@ impl TableCursor for Rows {
 /// Applies a constraint to a range. Every key is greater than a number or a text.
 fn narrow(mut range: KeyRange, (operator, value): (char, ValueRef<'_>)) -> KeyRange {
     let key = match (value, operator) {
+        (ValueRef::Text(pattern), '*') => {
+            let matching = glob_range(pattern);
+            let end = range.end.into_iter().chain(matching.end).min();
+            return KeyRange { start: range.start.max(matching.start), end };
+        }
+        // SQLite derives bounds of text from a `GLOB`, although the pattern matches blobs too.
+        (_, '*') | (ValueRef::Text(_), '<') => return range,
         (ValueRef::Blob(key), _) => key,
         (ValueRef::Null, _) | (_, '=' | '<' | ']') => return KeyRange::half_open("", ""),
         _ => return range,

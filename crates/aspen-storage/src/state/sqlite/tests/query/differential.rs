@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use rusqlite::Connection;
 use rusqlite::types::ValueRef;
 
-use super::generator::Generator;
+use super::generator::{Generator, PATTERNS};
 use super::shards::Shards;
 use super::{Queried, ask, line, lines, memory};
 use crate::state::ShardedSql;
@@ -216,6 +216,19 @@ async fn joins_collations_and_affinities_agree_with_sqlite() {
         "SELECT key FROM kv_history WHERE superseded_at = '2'",
     ];
     compare(queries.into_iter().map(str::to_owned)).await;
+}
+
+/// SQLite derives a range of text from a pattern, although the pattern matches blobs too.
+#[tokio::test]
+async fn patterns_on_every_view_agree_with_sqlite() {
+    let others = ["1", "key >= 'z'", "key < 'z'", "key > x'757365722f31'", "key GLOB '*2'"];
+    let queries = ["kv", "kv_raw", "kv_history"].into_iter().flat_map(|view| {
+        let query = move |pattern| {
+            others.map(|other| format!("SELECT key FROM {view} WHERE key {pattern} AND {other}"))
+        };
+        PATTERNS.into_iter().flat_map(query)
+    });
+    compare(queries).await;
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ const TEXTS: [&str; 16] = [
 ];
 const OTHER_LITERALS: [&str; 9] =
     ["1", "2", "10", "1.0", "-1", "NULL", "x'61'", "x'31'", "CAST(x'ff01' AS TEXT)"];
-const PATTERNS: [&str; 12] = [
+pub(super) const PATTERNS: [&str; 12] = [
     "GLOB 'a*'",
     "GLOB 'user/?'",
     "GLOB '[aA1]*'",
