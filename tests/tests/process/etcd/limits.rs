@@ -14,6 +14,8 @@ use super::endpoint::{Endpoint, TIMEOUT, cluster};
 use super::stalled_client::StalledClient;
 use crate::shell::{eventually, with};
 
+/// Gives the gateway the most memory that it ever uses.
+const LARGE_BUDGET: &str = "--memory-bytes-max 1073741824";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const TOO_MANY: &str = "etcdserver: too many requests";
@@ -83,7 +85,7 @@ async fn process_watches_beyond_their_memory_limit_are_canceled() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "fills a gigabyte of memory"]
 async fn process_unread_responses_count_against_the_memory_limit() {
-    let (_cluster, [endpoint]) = cluster("").await;
+    let (_cluster, [endpoint]) = cluster(LARGE_BUDGET).await;
     for key in 0..32 {
         let put = PutRequest {
             key: vec![key].into(),
@@ -117,7 +119,7 @@ async fn process_unread_responses_count_against_the_memory_limit() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "fills a gigabyte of memory"]
 async fn process_small_unread_responses_are_bounded_and_do_not_end_other_watches() {
-    let (_cluster, [endpoint]) = cluster("").await;
+    let (_cluster, [endpoint]) = cluster(LARGE_BUDGET).await;
     endpoint.put("small", vec![1; 30_000], 0).await.unwrap();
     let revision = endpoint.put("large", vec![1; 1 << 20], 0).await.unwrap();
     let (mut client, get) = (
