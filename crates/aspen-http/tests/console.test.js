@@ -186,7 +186,9 @@ test("time series, queues and locks", async (t) => {
   });
   const { page, go, see } = await open(t, "Time series");
   await see(`a=${MARKUP}7`);
-  assert.equal((await page.locator("path.line").getAttribute("d")).split("L").length, 3);
+  // The line joins the first two points, and has a gap before the third.
+  const outline = await page.locator("path.line").getAttribute("d");
+  assert.deepEqual(outline.match(/[ML]/g), ["M", "L", "M"]);
   await go("Queues");
   await see(`body ${MARKUP}`);
   await go("Locks");
