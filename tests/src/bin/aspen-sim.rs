@@ -131,7 +131,9 @@ mod simulating {
         eprintln!("seeds from {}, workload {}", batch.first, batch.workload);
         let summary = batch.run(|summary| {
             if summary.seeds % 50 == 0 {
-                eprintln!("{} seeds, {:.1} a second", summary.seeds, summary.seeds_per_second());
+                let (seeds, rate) = (summary.seeds, summary.seeds_per_second());
+                let failed: Vec<&u64> = summary.broken.values().flatten().collect();
+                eprintln!("{seeds} seeds, {rate:.1} a second, failed: {failed:?}");
             }
         });
         print_summary(&batch, &summary, arguments.json);
