@@ -96,8 +96,8 @@ impl Record {
 
     fn summary(&self, all: &[Check]) -> String {
         let line = |check: &Check| match self.steps.get(check.id) {
-            Some(result) => format!("{:<12}{}\n", check.id, result.line),
-            None => format!("{:<12}not run  {}\n", check.id, check.name),
+            Some(result) => format!("{:<15}{}\n", check.id, result.line),
+            None => format!("{:<15}not run  {}\n", check.id, check.name),
         };
         let lines: String = all.iter().map(line).collect();
         match all.iter().filter(|check| !self.has_passed(check)).count() {
