@@ -5,7 +5,7 @@ use std::time::Duration;
 use aspen_core::runtime::Backoff;
 use aspen_core::{
     Consistency, KeyRange, LEASE_TTL_MS_MIN, LeaseGrant, LeaseId, LoadId, LoadStep, Projection,
-    Rejection, Revision, ScanRequest, WriteError, WriteFailure, runtime,
+    Rejection, Revision, ScanRequest, ShardId, WriteError, WriteFailure, runtime,
 };
 use futures_util::future::{join_all, try_join_all};
 
@@ -56,15 +56,15 @@ async fn try_close(
     // A shard that holds keys refuses, unless they are of an earlier attempt. So it is asked before
     // any other is closed.
     let (mut filled, mut empty) = (Vec::new(), Vec::new());
-    for shard in store.groups() {
-        match is_empty(&**shard, range, Consistency::Stale).await? {
-            true => empty.push(shard),
-            false => filled.push(shard),
+    for target in Target::all(store) {
+        match target.is_empty(range, Consistency::Stale).await? {
+            true => empty.push(target),
+            false => filled.push(target),
         }
     }
-    let mut closed = join_all(filled.iter().map(|shard| shard.load(begin()))).await;
+    let mut closed = join_all(filled.iter().map(|target| target.group.load(begin()))).await;
     if closed.iter().all(Result::is_ok) {
-        closed.extend(join_all(empty.iter().map(|shard| shard.load(begin()))).await);
+        closed.extend(join_all(empty.iter().map(|target| target.group.load(begin()))).await);
     }
     let Some(refused) = closed.iter().find_map(|closed| closed.as_ref().err()) else {
         return Ok(closed.iter().flatten().any(|is_repeated| *is_repeated));
@@ -73,23 +73,46 @@ async fn try_close(
     // would refuse every further attempt. What has been loaded stays closed.
     let may_be_loaded = closed[..filled.len()].iter().any(|it| !it.as_ref().is_err_and(is_refused));
     if !may_be_loaded {
-        let ends = empty.iter().map(|shard| end_if_empty(&***shard, load, range));
-        try_join_all(ends).await?;
+        try_join_all(empty.iter().map(|target| target.end_if_empty(load, range))).await?;
     }
     Err(refused.clone().into())
 }
 
-async fn end_if_empty(
-    shard: &dyn StoreShard,
-    load: LoadId,
-    range: &KeyRange,
-) -> Result<(), BackupError> {
-    if !is_empty(shard, range, Consistency::Linearizable).await.unwrap_or(false) {
-        return Ok(());
+/// A shard, or the etcd keyspace, that a restore closes.
+struct Target<'a> {
+    keyspace: &'a StoreShards,
+    shard: ShardId,
+    group: &'a dyn StoreShard,
+}
+
+impl<'a> Target<'a> {
+    fn all(store: &'a StoreShards) -> Vec<Self> {
+        let of_keyspace = |keyspace: &'a StoreShards| {
+            keyspace.iter().map(move |(shard, group)| Self { keyspace, shard, group: &**group })
+        };
+        store.keyspaces().flat_map(of_keyspace).collect()
     }
-    match shard.load(LoadStep::End { load: Some(load) }).await {
-        Err(error) if !is_refused(&error) => Err(error.into()),
-        _ => Ok(()),
+
+    async fn is_empty(
+        &self,
+        range: &KeyRange,
+        consistency: Consistency,
+    ) -> Result<bool, BackupError> {
+        let projection = Projection::KeysOnly;
+        let first =
+            ScanRequest { limit: 1, projection, consistency, ..ScanRequest::new(range.clone()) };
+        let page = self.keyspace.scan_shard(self.shard, first).await?;
+        Ok(page.is_none_or(|page| page.entries.is_empty()))
+    }
+
+    async fn end_if_empty(&self, load: LoadId, range: &KeyRange) -> Result<(), BackupError> {
+        if !self.is_empty(range, Consistency::Linearizable).await.unwrap_or(false) {
+            return Ok(());
+        }
+        match self.group.load(LoadStep::End { load: Some(load) }).await {
+            Err(error) if !is_refused(&error) => Err(error.into()),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -137,17 +160,6 @@ fn loaded_mark(load: LoadId) -> LeaseId {
 /// Whether a shard is not being loaded by this restore.
 fn is_refused(error: &WriteError) -> bool {
     matches!(error.failure, WriteFailure::Rejected(Rejection::Invalid(_) | Rejection::LockHeld(_)))
-}
-
-async fn is_empty(
-    shard: &dyn StoreShard,
-    range: &KeyRange,
-    consistency: Consistency,
-) -> Result<bool, BackupError> {
-    let projection = Projection::KeysOnly;
-    let first =
-        ScanRequest { limit: 1, projection, consistency, ..ScanRequest::new(range.clone()) };
-    Ok(shard.scan(first).await?.entries.is_empty())
 }
 
 fn is_locked(error: &WriteError) -> bool {

@@ -138,8 +138,27 @@ impl StoreShards {
 
     /// Returns every shard, and the etcd keyspace.
     pub(crate) fn groups(&self) -> Vec<&Arc<dyn StoreShard>> {
-        let etcd = self.etcd.iter().flat_map(|etcd| etcd.iter());
-        self.iter().chain(etcd).map(|(_, group)| group).collect()
+        self.keyspaces().flat_map(Self::iter).map(|(_, group)| group).collect()
+    }
+
+    /// Returns this store, and that of the etcd keyspace.
+    pub(crate) fn keyspaces(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.etcd.as_deref())
+    }
+
+    /// Reads a page of one shard's keys in any range. Returns `None` if the range lies within a
+    /// partition of another shard, for which the shard itself would return `Moved`.
+    pub(crate) async fn scan_shard(
+        &self,
+        shard: ShardId,
+        request: ScanRequest,
+    ) -> Result<Option<ScanPage>, BackupError> {
+        let missing = || BackupError::Bug(format!("there is no shard {shard}"));
+        let store = self.sharded.shard(shard).ok_or_else(missing)?;
+        if !self.router().shards_for_range(&request.range).contains(shard) {
+            return Ok(None);
+        }
+        Ok(Some(store.scan(request).await?))
     }
 
     /// Says which shard owns a key.

@@ -292,3 +292,25 @@ async fn process_a_finished_restore_says_so_and_a_lease_of_one_shard_stays_renew
     };
     tokio::time::timeout(shell::PATIENCE, renewed).await.expect("the home is renewed");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_one_partition_is_restored_into_several_shards() {
+    let mut cluster = ProcessCluster::new(|_| vec!["--shards".to_owned(), "3".to_owned()]);
+    cluster.launch(1).await;
+    let (client, ticket) = (cluster.client().await, cluster.ticket());
+    let run = |arguments: &str| output(&mut shell::aspen(&ticket, arguments));
+    let key = Key::try_from("a\0b").unwrap();
+    client.set(key.clone(), money(1)).await.unwrap();
+    let file = cluster.directory().join("backup").display().to_string();
+    run(&format!("backup {file}")).unwrap();
+    let restore = format!("restore {file} --hex-keys --prefix 6100");
+    with("the store is not empty", run(&restore).unwrap_err()).unwrap();
+
+    client.delete(key.clone()).await.unwrap();
+    run(&restore).unwrap();
+    assert_eq!(client.get(key).await.unwrap().unwrap().value, money(1));
+    // Every shard is open again.
+    for number in 0..ACCOUNTS {
+        client.set(account(number), money(0)).await.unwrap();
+    }
+}

@@ -38,9 +38,10 @@ impl OldShards {
         bytes_max: usize,
     ) -> Result<(Vec<LoadEntry>, Option<Bytes>), BackupError> {
         let request = ScanRequest { limit: SCAN_RESULTS_MAX, bytes_max, ..self.scan(shard, range) };
-        let store = self.shard(shard)?;
-        let scan = || async { Ok(store.scan(request.clone()).await?) };
-        let page = patiently(&self.progress, scan).await?;
+        let scan = || self.store.scan_shard(shard, request.clone());
+        let Some(page) = patiently(&self.progress, scan).await? else {
+            return Ok((Vec::new(), None));
+        };
         let rest = page.cursor.map(|cursor| cursor.last_key.successor());
         Ok((self.entries(shard, page.entries).await?, rest))
     }
@@ -53,10 +54,9 @@ impl OldShards {
     ) -> Result<Option<Key>, BackupError> {
         let (order, projection) = (ScanOrder::Reverse, Projection::KeysOnly);
         let request = ScanRequest { limit: 1, order, projection, ..self.scan(shard, range) };
-        let store = self.shard(shard)?;
-        let scan = || async { Ok(store.scan(request.clone()).await?) };
+        let scan = || self.store.scan_shard(shard, request.clone());
         let page = patiently(&self.progress, scan).await?;
-        Ok(page.entries.into_iter().next().map(|entry| entry.key))
+        Ok(page.and_then(|mut page| page.entries.pop()).map(|entry| entry.key))
     }
 
     /// Keys of a shard as they are loaded elsewhere.

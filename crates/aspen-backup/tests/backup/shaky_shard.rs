@@ -12,7 +12,7 @@ use aspen_core::{
     TransactionOutcome, Validation, Watch, WatchError, WatchRequest, WatchStream, WriteCommand,
     WriteError, WriteFailure, runtime,
 };
-use aspen_sharding::ShardedStore;
+use aspen_sharding::{Router, ShardedStore};
 use async_trait::async_trait;
 
 use crate::support::Shards;
@@ -20,6 +20,8 @@ use crate::support::Shards;
 /// A shard behind a bad network.
 pub(crate) struct ShakyShard {
     store: Arc<MemoryStore>,
+    shard: ShardId,
+    router: Router,
     drawn: AtomicU64,
     /// The TTL that it reports for every lease that has ended. A `MemoryStore` keeps none.
     ended_ttl_ms: Option<u64>,
@@ -31,11 +33,12 @@ pub(crate) fn shaky(shards: &Shards, seed: u64) -> StoreShards {
 }
 
 pub(crate) fn shaky_with(shards: &Shards, seed: u64, ended_ttl_ms: Option<u64>) -> StoreShards {
-    let shard = |(place, store): (usize, &Arc<MemoryStore>)| {
-        let drawn = AtomicU64::new(seed.wrapping_mul(1_000).wrapping_add(place as u64));
-        Arc::new(ShakyShard { store: store.clone(), drawn, ended_ttl_ms })
+    let shard = |(place, store): (u16, &Arc<MemoryStore>)| {
+        let drawn = AtomicU64::new(seed.wrapping_mul(1_000).wrapping_add(place.into()));
+        let (shard, router) = (ShardId::new(place), shards.whole.router());
+        Arc::new(ShakyShard { store: store.clone(), shard, router, drawn, ended_ttl_ms })
     };
-    let shards = shards.stores.iter().enumerate().map(shard).collect();
+    let shards = (0..).zip(&shards.stores).map(shard).collect();
     StoreShards::new(&ShardedStore::new(shards).unwrap())
 }
 
@@ -75,6 +78,8 @@ impl KeyValueStore for ShakyShard {
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
         self.ask().await?;
+        let owners = self.router.shards_for_range(&request.range);
+        assert!(owners.contains(self.shard), "a node would refuse {:?}", request.range);
         // Few keys a page, so that there are many pages.
         let limit = request.limit.min(1 + self.draw() as u32 % 7);
         self.store.scan(ScanRequest { limit, ..request }).await
