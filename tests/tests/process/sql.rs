@@ -37,13 +37,20 @@ async fn sees_what_was_written(shards: u16, of: &str) {
     let found = aspen(&ticket, &["sql", sum, "--json"], "").await;
     assert_eq!(found.0, 0, "{found:?}");
     assert!(found.1.contains(r#"{"n":2,"total":100}"#), "{found:?}");
-    let bound = "SELECT key FROM kv WHERE key GLOB ?";
-    let mut keys = String::new();
-    for shard in (0..shards).map(|shard| shard.to_string()) {
-        let line = ["sql", bound, "--param", "account/*", "--all", "--shard", &shard];
-        keys += &aspen(&ticket, &line, "").await.1;
+    for (condition, parameter, count) in [
+        ("key GLOB ?", "account/*", 2),
+        ("key = ?", "account/a", 1),
+        ("key IN (?, 'account/b')", "account/a", 2),
+    ] {
+        let (query, mut keys) = (format!("SELECT key FROM kv WHERE {condition}"), String::new());
+        for shard in (0..shards).map(|shard| shard.to_string()) {
+            let line = ["sql", &query, "--param", parameter, "--all", "--shard", &shard];
+            let found = aspen(&ticket, &line, "").await;
+            assert_eq!(found.0, 0, "{line:?}: {found:?}");
+            keys += &found.1;
+        }
+        assert_eq!(keys.matches("account/").count(), count, "{query}: {keys}");
     }
-    assert_eq!(keys.matches("account/").count(), 2, "{keys}");
 
     // The new leader has flushed nothing for this query yet.
     cluster.kill(1);

@@ -322,7 +322,14 @@ impl QueriedShards for ClientShards {
     }
 
     async fn scan(&self, shard: ShardId, request: ScanRequest) -> Result<ScanPage, ReadError> {
-        self.shard(shard)?.scan(request).await
+        let owners = self.sharded.router().shards_for_range(&request.range);
+        match request.effective_consistency() {
+            // A query of one shard can name the keys of another, which that shard would refuse.
+            Consistency::AtRevision(revision) if !owners.contains(shard) => {
+                Ok(ScanPage { revision, entries: Vec::new(), count: 0, cursor: None })
+            }
+            _ => self.shard(shard)?.scan(request).await,
+        }
     }
 
     async fn read(&self, shard: ShardId, request: ReadRequest) -> Result<Vec<KeyValue>, ReadError> {
