@@ -106,15 +106,5 @@ fn range_bytes(start: &Bytes, end: Option<&Bytes>) -> usize {
     start.len() + end.map_or(0, Bytes::len)
 }
 
-/// The keys that are in both ranges.
-pub(crate) fn intersection(a: &KeyRange, b: &KeyRange) -> KeyRange {
-    let start = a.start.clone().max(b.start.clone());
-    let end = match (&a.end, &b.end) {
-        (Some(a), Some(b)) => Some(a.clone().min(b.clone())),
-        (end, None) | (None, end) => end.clone(),
-    };
-    KeyRange { start, end }
-}
-
 #[cfg(test)]
 mod tests;

@@ -14,7 +14,6 @@ use aspen_sharding::partition;
 use crate::TransactionError;
 use crate::commit::Commit;
 use crate::moved::{has_moved, retry_moved};
-use crate::range_set::intersection;
 use crate::read_set::Conflicts;
 use crate::shard_access::ShardAccess;
 use crate::stored_reads::StoredReads;
@@ -97,7 +96,7 @@ fn widened(keys: &KeySet, readable: &KeySet) -> KeySet {
         let name = partition(&range.start);
         let whole = KeyRange::half_open(name.to_vec(), [name, &[1]].concat());
         let own = readable.ranges().iter().find(|own| own.contains(&range.start))?;
-        Some(intersection(&whole, own))
+        Some(whole.intersection(own))
     });
     partitions.chain(keys.ranges().iter().cloned()).collect()
 }

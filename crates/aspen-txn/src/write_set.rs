@@ -11,7 +11,7 @@ use aspen_core::{
     StampPosition, TRANSACTION_BYTES_MAX, TRANSACTION_OPERATIONS_MAX, Value,
 };
 
-use crate::range_set::{RangeSet, intersection};
+use crate::range_set::RangeSet;
 
 pub(crate) use pending::{Lifetime, PendingWrite};
 use stamped_key::StampedKey;
@@ -81,7 +81,7 @@ impl WriteSet {
         }
         for stamped in &self.stamped_keys {
             let keys = stamped.keys(Revision::ZERO);
-            let both = intersection(&keys, &range);
+            let both = keys.intersection(&range);
             if !both.is_empty() && both != keys {
                 return Err(InvalidRequest::new(
                     "a range delete covers only some of the possible keys of a versionstamped key \
@@ -99,8 +99,7 @@ impl WriteSet {
     }
 
     fn drop_stamped_keys(&mut self, range: &KeyRange) {
-        let gone =
-            |stamped: &StampedKey| !intersection(&stamped.keys(Revision::ZERO), range).is_empty();
+        let gone = |stamped: &StampedKey| stamped.keys(Revision::ZERO).overlaps(range);
         let dropped = self.stamped_keys.iter().filter(|stamped| gone(stamped));
         let (count, bytes) = dropped.fold((0, 0), |(count, bytes), stamped| {
             (count + 1, bytes + stamped.operation().len_bytes())
@@ -215,7 +214,7 @@ impl WriteSet {
         let unreadable = |pending: &PendingWrite| matches!(pending, PendingWrite::Unreadable(_));
         let points = self.points_in(range).filter(|(_, pending)| unreadable(pending));
         let points = points.map(|(key, _)| KeyRange::single(key));
-        let parts = stamped.chain(points).map(|part| intersection(&part, range));
+        let parts = stamped.chain(points).map(|part| part.intersection(range));
         let parts = parts.filter(|part| !part.is_empty());
         match order {
             ScanOrder::Forward => parts.min_by(|a, b| a.start.cmp(&b.start)),

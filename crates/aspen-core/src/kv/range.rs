@@ -70,6 +70,14 @@ impl KeyRange {
         key >= &self.start[..] && self.end.as_ref().is_none_or(|end| key < &end[..])
     }
 
+    /// Returns the keys that lie in both ranges.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
+        let end = self.end.iter().chain(&other.end).min().cloned();
+        Self { start: (&self.start).max(&other.start).clone(), end }
+    }
+
     /// Whether a key may lie in both ranges.
     pub fn overlaps(&self, other: &Self) -> bool {
         let begins_before_end =

@@ -73,8 +73,7 @@ impl Wanted {
     }
 
     fn within(&mut self, range: &KeyRange) {
-        self.start_from(range.start.clone());
-        range.end.iter().for_each(|end| self.end_before(end.clone()));
+        self.range = self.range.intersection(range);
     }
 
     fn start_from(&mut self, start: Bytes) {

@@ -50,6 +50,6 @@ proptest! {
     #[test]
     fn an_intersection_holds_what_both_hold(a in range(), b in range()) {
         let both: BTreeSet<u8> = inside(&a).intersection(&inside(&b)).copied().collect();
-        prop_assert_eq!(inside(&intersection(&a, &b)), both);
+        prop_assert_eq!(inside(&a.intersection(&b)), both);
     }
 }

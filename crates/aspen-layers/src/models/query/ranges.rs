@@ -37,7 +37,7 @@ pub(crate) fn passing<'a>(
             Test::StartsWith(start) => starting_with(before, start)?,
             Test::In(_) => continue,
         };
-        range = intersection(range, other);
+        range = range.intersection(&other);
     }
     Ok(range)
 }
@@ -55,15 +55,6 @@ pub(crate) fn disjoint(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     ranges
 }
 
-/// The intersection of two ranges.
-fn intersection(one: KeyRange, other: KeyRange) -> KeyRange {
-    let end = match (one.end, other.end) {
-        (Some(one), Some(other)) => Some(one.min(other)),
-        (one, other) => one.or(other),
-    };
-    KeyRange { start: one.start.max(other.start), end }
-}
-
 fn within(before: &[u8], Interval { lower, upper }: &Interval) -> Result<KeyRange, IndexError> {
     let mut range = beginning_with(before);
     for (bound, is_lower) in [(lower, true), (upper, false)] {
@@ -75,14 +66,14 @@ fn within(before: &[u8], Interval { lower, upper }: &Interval) -> Result<KeyRang
         // Only values of the bound's own type are in the interval.
         let (first, last) = value.codes();
         let start = [before, &[first]].concat();
-        range = intersection(range, KeyRange::half_open(start, [before, &[last + 1]].concat()));
+        range = range.intersection(&KeyRange::half_open(start, [before, &[last + 1]].concat()));
         let at = with_element(before, value)?;
         let after = Bytes::from([&at[..], &[END]].concat());
         range = match (is_lower, is_included) {
-            (true, true) => intersection(range, KeyRange::from_key(at)),
-            (true, false) => intersection(range, KeyRange::from_key(after)),
-            (false, true) => intersection(range, KeyRange::half_open(Bytes::new(), after)),
-            (false, false) => intersection(range, KeyRange::half_open(Bytes::new(), at)),
+            (true, true) => range.intersection(&KeyRange::from_key(at)),
+            (true, false) => range.intersection(&KeyRange::from_key(after)),
+            (false, true) => range.intersection(&KeyRange::half_open(Bytes::new(), after)),
+            (false, false) => range.intersection(&KeyRange::half_open(Bytes::new(), at)),
         };
     }
     Ok(range)

@@ -170,11 +170,7 @@ impl TableCursor for Rows {
 /// Applies a constraint to a range. Every key is greater than a number or a text.
 fn narrow(mut range: KeyRange, (operator, value): (char, ValueRef<'_>)) -> KeyRange {
     let key = match (value, operator) {
-        (ValueRef::Text(pattern), '*') => {
-            let matching = glob_range(pattern);
-            let end = range.end.into_iter().chain(matching.end).min();
-            return KeyRange { start: range.start.max(matching.start), end };
-        }
+        (ValueRef::Text(pattern), '*') => return range.intersection(&glob_range(pattern)),
         // SQLite derives bounds of text from a `GLOB`, although the pattern matches blobs too.
         (_, '*') | (ValueRef::Text(_), '<') => return range,
         (ValueRef::Blob(key), _) => key,
