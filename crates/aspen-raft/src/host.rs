@@ -84,6 +84,7 @@ impl RaftHost {
         runtime::spawn(heartbeats::run(Arc::downgrade(&host), host.timer, interval));
         runtime::spawn(watchdog::time_wake_ups(Arc::downgrade(&host), host.timer, interval));
         runtime::spawn(watchdog::run(Arc::downgrade(&host), host.timer, interval));
+        runtime::spawn(watchdog::watch_majorities(Arc::downgrade(&host), host.timer, interval));
         runtime::spawn(saturation::measure(Arc::downgrade(&host), host.timer, interval));
         host
     }

@@ -1,6 +1,6 @@
-//! The task that makes a node give up the groups that others would lead better.
+//! The tasks that make a node give up the groups that others would lead better.
 //!
-//! It sends nothing while the node is well and all members answer. Otherwise, a round asks each
+//! They send nothing while the node is well and all members answer. Otherwise, a round asks each
 //! node once, however many groups they share.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,9 +50,32 @@ pub(crate) async fn run(host: Weak<RaftHost>, timer: SharedTimer, interval: Dura
         super::disk_space::report_if_full(&replicas);
         let stalled = replicas.iter().filter(|replica| replica.check_storage().is_err());
         stalled.for_each(|replica| replica.standing.stalled.notify_waiters());
-        let led = replicas.into_iter().filter(|replica| replica.raft.is_leader());
+        let led =
+            replicas.into_iter().filter(|replica| replica.raft.is_leader() && !is_muted(replica));
         let (suspects, others): (Vec<_>, _) = led.partition(needs_a_look);
         round(suspects.into_iter().map(LedGroup::of).collect(), others).await;
+    }
+}
+
+/// Mutes the leaders that no majority answers, until the host is dropped. This cannot be a step of
+/// [`run`]: a round may wait for seconds, and the followers' election would start that much later.
+pub(crate) async fn watch_majorities(host: Weak<RaftHost>, timer: SharedTimer, interval: Duration) {
+    loop {
+        runtime::sleep_until(timer.next_tick(interval)).await;
+        let Some(groups) = host.upgrade().map(|host| host.groups()) else { return };
+        let replicas: Vec<_> = groups.into_iter().map(|group| group.replica.clone()).collect();
+        let unheard = || {
+            let led = replicas.iter().filter(|replica| replica.raft.is_leader());
+            led.filter(|replica| is_muted(replica) || !silent_members(replica).is_empty())
+                .map(|replica| LedGroup::of(replica.clone()))
+                .filter(|group| is_muted(&group.replica) || !group.has_majority(&group.silent))
+        };
+        let suspects: Vec<_> = unheard().collect();
+        if !suspects.is_empty() && !runtime::planted("sick-leader-stays") {
+            let lost = find_lost(&suspects).await;
+            // The pings also count for groups whose members have fallen silent meanwhile.
+            unheard().for_each(|group| group.check_majority(&(&group.silent & &lost)));
+        }
     }
 }
 
@@ -107,7 +130,11 @@ fn sample_slow_disk(replica: &Replica) {
 fn needs_a_look(replica: &Arc<Replica>) -> bool {
     let silent = silent_members(replica);
     replica.standing.excused.lock().retain(|member| silent.contains(member));
-    !silent.is_empty() || seems_sick(replica) || replica.standing.muted_term.load(SeqCst) != 0
+    !silent.is_empty() || seems_sick(replica)
+}
+
+fn is_muted(replica: &Replica) -> bool {
+    replica.standing.is_muted_in(replica.with_metrics(|metrics| metrics.current_term))
 }
 
 /// Errs on the early side, because a round may take a while.
@@ -121,7 +148,7 @@ fn seems_sick(replica: &Replica) -> bool {
 
 async fn round(mut groups: Vec<LedGroup>, others: Vec<Arc<Replica>>) {
     let mut lost = find_lost(&groups).await;
-    groups.retain(|group| group.check_majority(&lost) && group.replica.is_leader());
+    groups.retain(|group| group.has_majority(&lost) && group.replica.is_leader());
     groups.extend(others.into_iter().filter_map(|replica| also_affected(replica, &lost)));
     let is_in_trouble =
         |group: &&LedGroup| !group.members.is_disjoint(&lost) || seems_sick(&group.replica);
@@ -255,14 +282,13 @@ impl LedGroup {
         is_quorum(&self.configs, &reached)
     }
 
-    /// Mutes the leader unless a majority answers it, and returns whether one does.
-    fn check_majority(&self, lost: &BTreeSet<NodeId>) -> bool {
+    /// Mutes the leader unless a majority answers it.
+    fn check_majority(&self, lost: &BTreeSet<NodeId>) {
         let has_majority = self.has_majority(lost);
         self.replica.standing.muted_term.store(if has_majority { 0 } else { self.term }, SeqCst);
         if !has_majority {
             self.replica.standing.excused.lock().clear();
         }
-        has_majority
     }
 
     fn comparison(&self, lost: &BTreeSet<NodeId>, conditions: &Conditions) -> Comparison {

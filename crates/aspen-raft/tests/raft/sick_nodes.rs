@@ -2,6 +2,7 @@
 //!
 //! Time is paused, so the bounds are exact on any machine.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aspen_core::request::health::Ailment;
@@ -10,11 +11,14 @@ use aspen_raft::RaftOptions;
 
 use crate::cluster::*;
 use crate::leases::{grant, keep_alive};
+use crate::network::Verdict;
 
 /// `election_ms_max` plus two seconds.
 const FAILOVER_MAX: Duration = Duration::from_secs(5);
 const STALLED: Duration = Duration::MAX;
 const SLOW: Duration = Duration::from_millis(1_500);
+const APPEND: u8 = 1;
+const SURVEY: u8 = 15;
 
 /// A cluster of three with the default timeouts, its leader and its followers.
 async fn three() -> (Cluster, u64, [u64; 2]) {
@@ -111,6 +115,33 @@ async fn a_leader_that_hears_nobody_lets_the_others_elect() {
     let id = NodeId::new(deaf);
     followers.into_iter().for_each(|other| cluster.network.cut_one_way(NodeId::new(other), id));
     fails_over(&cluster, deaf).await;
+}
+
+/// The first silent follower starts a survey, which then waits for the second until it times out.
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_loses_its_followers_one_by_one_stops_its_heartbeats_in_time() {
+    let RaftOptions { heartbeat_ms, vote_timeout_ms, .. } = RaftOptions::default();
+    let bound = Duration::from_millis(heartbeat_ms * 13 / 4 + vote_timeout_ms);
+    for gap_ms in (0..3_000).step_by(250) {
+        let (cluster, deaf, [first, second]) = three().await;
+        let (deaf, last_append) = (NodeId::new(deaf), Arc::new(Mutex::new(None)));
+        let seen = last_append.clone();
+        cluster.network.intercept(move |envelope| {
+            if envelope.from == deaf && envelope.kind == APPEND {
+                *seen.lock().unwrap() = Some(runtime::now());
+            }
+            Verdict::Deliver
+        });
+        // A cut link of this network fails at once, whereas a real one times out.
+        cluster.network.set_delay_of(SURVEY, PATIENCE);
+        cluster.network.cut_one_way(NodeId::new(first), deaf);
+        runtime::sleep(Duration::from_millis(gap_ms)).await;
+        cluster.network.cut_one_way(NodeId::new(second), deaf);
+        let due = runtime::now() + bound;
+        cluster.leader_but(Some(deaf.get())).await;
+        let late = last_append.lock().unwrap().unwrap().saturating_duration_since(due);
+        assert_eq!(late, Duration::ZERO, "with a gap of {gap_ms} ms");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -210,7 +241,6 @@ async fn a_majority_confirms_a_read_without_a_leader_only_if_the_reader_has_ever
 /// voter, so nobody could take over, and the group had no leader until the node restarted.
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_becomes_the_only_voter_does_not_hand_over() {
-    const SURVEY: u8 = 15;
     let cluster = Cluster::new(2, RaftOptions::default()).await;
     cluster.put("k", "before").await;
     let (id, follower) = (cluster.leader().await, NodeId::new(cluster.follower().await));
