@@ -1,8 +1,8 @@
 //! Correction of a wall clock that disagrees with those of the nodes.
 //!
 //! Other clients see a client's time in transaction ids, due times and rate limiters, where a wrong
-//! one would harm them. The clock is corrected only if every node that is asked disagrees with it,
-//! so that one node's wrong clock does not spread.
+//! one would harm them. The clock is corrected only if every node that answers disagrees with it,
+//! and those are at least two unless no other is known, so that one wrong clock does not spread.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -77,26 +77,33 @@ impl Shared {
         *checked = Some(runtime::now());
         // Taken first, so that a jump during the check is noticed afterwards.
         let (at, wall_ms) = (runtime::now(), runtime::unix_time_ms());
-        let Some(offset_ms) = self.smallest_offset_ms(peer).await else { return };
+        let is_alone = self.routes.peer_count() == 1;
+        let Some(offset_ms) = self.smallest_offset_ms(peer, is_alone).await else { return };
+        if is_alone && offset_ms != 0 {
+            // The next refresh may name other nodes.
+            *checked = None;
+        }
         let previous = self.clock.last.lock().replace(ClockComparison { at, wall_ms, offset_ms });
         if offset_ms != 0 && previous.is_none_or(|previous| previous.offset_ms == 0) {
             tracing::warn!(offset_ms, "this machine's clock is wrong; using that of the nodes");
         }
     }
 
-    /// Asks further peers until one agrees with this clock.
-    async fn smallest_offset_ms(&self, first: &PeerAddress) -> Option<i64> {
+    /// Asks further peers until one agrees with this clock. Returns `None` if too few answer.
+    async fn smallest_offset_ms(&self, first: &PeerAddress, is_alone: bool) -> Option<i64> {
         let (mut smallest, mut asked) = (self.offset_ms(first).await?, BTreeSet::new());
         asked.insert(first.endpoint);
+        let mut is_confirmed = is_alone;
         while smallest != 0
             && asked.len() < CLOCKS_ASKED_MAX
             && let Some(peer) = self.routes.pick(GroupId::META, Affinity::Any, &asked)
         {
             asked.insert(peer.endpoint);
             let offset_ms = self.offset_ms(&peer).await;
+            is_confirmed |= offset_ms.is_some();
             smallest = offset_ms.filter(|other| other.abs() < smallest.abs()).unwrap_or(smallest);
         }
-        Some(smallest)
+        (smallest == 0 || is_confirmed).then_some(smallest)
     }
 
     /// Returns how far a peer's clock is ahead, or zero if the difference is tolerable.
