@@ -185,6 +185,11 @@ impl Setup {
         self.workload == "etcd"
     }
 
+    /// Whether the checker compares the nodes' time, which clients follow, with the true time.
+    pub(crate) fn trusts_cluster_time(&self) -> bool {
+        self.workload == "shop"
+    }
+
     /// Whether clients read by the leader's lease, and so rely on clocks that run alike.
     pub(crate) fn trusts_leases(&self) -> bool {
         matches!(self.workload.as_str(), "lease_register" | "sharded_lists" | "mixed")

@@ -1,8 +1,8 @@
 //! What faults act on.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aspen_client::Client;
@@ -34,6 +34,8 @@ pub(crate) struct World {
     drained: Mutex<BTreeSet<NodeId>>,
     /// Set once operators have asked for a single replica.
     keeps_all_disks: AtomicBool,
+    /// The first node whose clock was changed. The drift outlasts the fault.
+    pub(crate) first_wrong_clock: OnceLock<NodeId>,
     healing: watch::Sender<bool>,
     faults: AtomicU64,
     next_node: AtomicU64,
@@ -52,6 +54,7 @@ impl World {
             unregistered: Mutex::default(),
             drained: Mutex::default(),
             keeps_all_disks: AtomicBool::new(false),
+            first_wrong_clock: OnceLock::new(),
             healing: watch::Sender::new(false),
             faults: AtomicU64::new(0),
         })

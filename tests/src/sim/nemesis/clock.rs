@@ -30,6 +30,13 @@ impl ClockChange {
     pub(super) async fn strike(&self, world: &World, lasts: Duration) {
         let Some(node) = self.target.find(&world.cluster) else { return };
         let Some(machine) = world.cluster.machine(node) else { return };
+        // Clients follow two wrong clocks, or a single node's, and a pair may shrink to one node.
+        if world.cluster.setup.trusts_cluster_time()
+            && (world.cluster.living().len() < 3
+                || *world.first_wrong_clock.get_or_init(|| node) != node)
+        {
+            return;
+        }
         machine.set_clock(Skew { wall_ms: self.wall_ms, rate_ppm: self.rate_ppm });
         world.hold(lasts).await;
         machine.set_clock(Skew::default());
