@@ -31,8 +31,9 @@ fn console(_: &Scope) -> Outcome<Verdict> {
 }
 
 fn install_packages() -> Outcome {
-    require("npm", "install Node.js 20 or later")?;
-    exec::run(in_crate("npm").args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]))
+    require("npm", "install Node.js 26 or later")?;
+    let options = ["--engine-strict", "--ignore-scripts", "--no-audit", "--no-fund"];
+    exec::run(in_crate("npm").arg("ci").args(options))
 }
 
 fn run_tests(names: &[&str]) -> Outcome<Verdict> {

@@ -8,7 +8,7 @@ use crate::failure::{Failure, Outcome};
 const FROM_CARGO: [&str; 4] = ["cargo-nextest", "cargo-deny", "cargo-deb", "cargo-semver-checks"];
 
 /// Programs of the system, each with the Debian package that has it.
-const FROM_SYSTEM: [(&str, &str); 26] = [
+const FROM_SYSTEM: [(&str, &str); 24] = [
     ("c++", "g++"),
     ("chromium", "chromium"),
     ("curl", "curl"),
@@ -22,8 +22,6 @@ const FROM_SYSTEM: [(&str, &str); 26] = [
     ("jq", "jq"),
     ("nft", "nftables"),
     ("nginx", "nginx-light"),
-    ("node", "nodejs"),
-    ("npm", "npm"),
     ("openssl", "openssl"),
     ("patroni", "patroni"),
     ("promtool", "prometheus"),
@@ -38,11 +36,13 @@ const FROM_SYSTEM: [(&str, &str); 26] = [
 ];
 
 /// Programs that Debian does not have, or only in a version that is too old.
-const FROM_ELSEWHERE: [&str; 7] = [
+const FROM_ELSEWHERE: [&str; 9] = [
     "iroh-relay",
     "kube-apiserver",
     "kube-controller-manager",
     "minio",
+    "node",
+    "npm",
     "rclone",
     "schemathesis",
     "weed",

@@ -69,7 +69,7 @@ export async function watchOnce(query, signal) {
   const { body } = await send("/watch", { query, signal });
   const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
   const read = async () => {
-    for (let text = ""; reader && !text.includes("event: change"); ) {
+    for (let text = ""; reader && !text.includes("event: change");) {
       const { value, done } = await reader.read();
       if (done) return;
       text = text.slice(-16) + value;

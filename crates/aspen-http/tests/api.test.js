@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
-import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { Cluster, ENV, eventually, keysOf, numbered, ROOT, run } from "./cluster.js";
 
@@ -47,8 +46,6 @@ test("all bytes and 64-bit integers survive", async () => {
 });
 
 test("the guide's JavaScript keeps the integers of documents and tables", async () => {
-  // Node.js 20 has this only behind a flag.
-  if (!JSON.rawJSON) setFlagsFromString("--harmony-json-parse-with-source");
   const [, code] = readFileSync(`${ROOT}/docs/guide/http.md`, "utf8").match(/```js\n(.*?)```/s);
   const { parse, stringify } = runInNewContext(`${code}; ({ parse, stringify })`);
   const stored = { low: -(2n ** 63n), high: 2n ** 64n - 1n, small: 1, text: "9007199254740993" };
