@@ -1,5 +1,5 @@
 # In the root of a clone: docker build -f packaging/Dockerfile -t aspen .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 # The commit that `--version` reports: --build-arg ASPEN_BUILD_COMMIT=$(git rev-parse --short HEAD)

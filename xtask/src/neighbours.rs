@@ -1,4 +1,4 @@
-//! Checks that Aspen fits beside other crates that link SQLite.
+//! Checks that Aspen fits beside other crates that link SQLite or use iroh.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,6 +9,7 @@ use crate::failure::{Failure, Outcome};
 use crate::workspace;
 
 const OLDEST_RUSQLITE: &str = "0.41.0";
+const OLDEST_IROH: &str = r#"iroh = { version = "=1.4.1", default-features = false }"#;
 const SQLX: &str =
     r#"sqlx = { version = "0.9", default-features = false, features = ["postgres"] }"#;
 const DIESEL: &str =
@@ -32,7 +33,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 pub(crate) const NEIGHBOURS: Check = Check {
     id: "neighbours",
-    name: "programs with rusqlite, sqlx and diesel",
+    name: "programs with rusqlite, sqlx, diesel and iroh",
     run: |_| programs().map(|()| Verdict::Passed),
 };
 
@@ -49,7 +50,8 @@ fn programs() -> Outcome {
     for alone in [SQLX, DIESEL] {
         resolve(&directory, alone)?;
     }
-    let (oldest, newest) = (format!("rusqlite = \"={OLDEST_RUSQLITE}\""), "rusqlite = \"0.44\"");
+    let oldest = format!("rusqlite = \"={OLDEST_RUSQLITE}\"\n{OLDEST_IROH}");
+    let newest = "rusqlite = \"0.44\"";
     let together = format!("rusqlite = \"0.43\"\n{SQLX}\n{DIESEL}");
     for (runs, others) in [&oldest, newest, &oldest, &together].into_iter().enumerate() {
         resolve(&directory, others)?;

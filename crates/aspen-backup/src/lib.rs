@@ -23,10 +23,6 @@
 //! Architecture invariant: this crate depends only on `aspen-core`, `aspen-sharding` and
 //! `aspen-txn`, and has no networking code. It can back up any store whose shards implement
 //! [`aspen_core::Participant`].
-#![allow(
-    clippy::result_large_err,
-    reason = "a failure is rare and its error is handed on, not kept"
-)]
 
 mod backup;
 mod backup_request;

@@ -12,7 +12,6 @@
 //!
 //! Architecture invariant: this crate, including the layers that it uses, accesses a cluster only
 //! through `aspen-client`.
-#![allow(clippy::result_large_err, reason = "a failure ends the process; its size does not matter")]
 
 mod args;
 mod bench;

@@ -56,10 +56,6 @@
 //!
 //! Architecture invariant: this crate never accesses clocks, randomness or sockets directly. Clocks
 //! and randomness come from [`aspen_core::runtime`], and sockets from `aspen-net`.
-#![allow(
-    clippy::result_large_err,
-    reason = "a failed write is rare and its error is handed on, not kept"
-)]
 
 mod operations;
 mod retry;

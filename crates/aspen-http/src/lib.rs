@@ -8,8 +8,6 @@
 //! locks and deliveries keep their state in the cluster or in what the caller sends back.
 //! Nodes enforce all rights, because every request uses the caller's own grant.
 
-#![allow(clippy::result_large_err, reason = "errors are rare, and passed up instead of stored")]
-
 mod body;
 mod call;
 mod clients;

@@ -8,7 +8,6 @@
 //!
 //! Architecture invariant: this crate prints nothing, and accesses a store only through the traits
 //! of `aspen-core`.
-#![allow(clippy::result_large_err, reason = "an error ends the import; its size does not matter")]
 
 mod dialect;
 mod duplicates;

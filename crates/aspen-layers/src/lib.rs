@@ -61,7 +61,6 @@
 //! Architecture invariant: apart from its derive macro, this crate depends only on `aspen-core` and
 //! `aspen-txn`. It accesses keys through their traits, and has no network, disk or consensus code.
 //! Any state that it keeps in memory can safely be lost.
-#![allow(clippy::result_large_err, reason = "errors are rare, and passed up instead of stored")]
 
 /// The guide of tuples, subspaces and directories, whose examples are compiled and run as tests.
 #[cfg(doctest)]

@@ -55,10 +55,6 @@
 //! [`Layers`] and [`start_logging`]. An embedded node does not need it.
 //!
 //! Architecture invariant: this is the only crate that combines storage, consensus and networking.
-#![allow(
-    clippy::result_large_err,
-    reason = "a failed write is rare and its error is handed on, not kept"
-)]
 
 /// Runs an example as a test.
 #[cfg(doctest)]

@@ -34,11 +34,6 @@
 //! include all of openraft. The crate sends data only through [`aspen_core::Transport`], and stores
 //! it only through [`aspen_storage::GroupLog`] and [`aspen_storage::StateMachine`].
 
-#![allow(
-    clippy::result_large_err,
-    reason = "errors name the leader and its address; they are rare"
-)]
-
 mod adapter;
 mod closed_replica;
 mod error;

@@ -5,8 +5,6 @@
 //!
 //! Architecture invariant: this crate knows nothing of terminals, files or HTTP.
 
-#![allow(clippy::result_large_err, reason = "errors are rare, and passed up instead of stored")]
-
 mod dialect;
 pub mod documents;
 pub mod duration;

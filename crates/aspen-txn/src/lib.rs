@@ -47,10 +47,6 @@
 //!
 //! Architecture invariant: this crate depends only on `aspen-core` and `aspen-sharding`, and uses
 //! no network or disk.
-#![allow(
-    clippy::result_large_err,
-    reason = "a failure is rare and its error is handed on, not kept"
-)]
 
 mod attachments;
 mod backoff;

@@ -356,7 +356,8 @@ impl StoredReads {
         let mut first_reads = Vec::new();
         for shard in unread {
             let lock = self.progress.lock().first_reads.entry(shard).or_default().clone();
-            first_reads.extend(Some(lock.lock_owned().await).filter(|_| is_unread(&shard)));
+            let guard = lock.lock_owned().await;
+            first_reads.extend(is_unread(&shard).then_some(guard));
             self.check_age()?;
         }
         Ok(self.progress.lock().begin_read(isolation, first_reads))

@@ -212,7 +212,7 @@ async fn a_copy_outlasts_the_history_of_its_start() -> Result<()> {
 async fn a_copy_starts_between_transactions_of_several_shards() -> Result<()> {
     let db = Aspen::memory_with_shards(4).await?;
     let write = async |db: Aspen, writer: u8| {
-        for round in 0_u64.. {
+        for round in 0..u64::MAX {
             let keys = (1..9).map(|key| [b'k', writer, key]);
             db.transact(async |tx| keys.clone().try_for_each(|key| tx.put(key, round.to_string())))
                 .await

@@ -202,7 +202,7 @@ async fn tables_are_read_at_one_state() {
     };
     write(0).await;
     let writes = async {
-        for round in 1.. {
+        for round in 1..i64::MAX {
             write(round).await;
         }
     };

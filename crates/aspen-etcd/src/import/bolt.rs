@@ -112,7 +112,7 @@ impl<R: Read + Seek> Bolt<R> {
             }
             consume(len)?;
             let elements = self.read(Span { offset: page + HEADER_BYTES, len })?;
-            let elements = elements.chunks_exact(ELEMENT_BYTES as usize);
+            let elements = elements.as_chunks::<{ ELEMENT_BYTES as usize }>().0.iter();
             if kind == BRANCH {
                 pending.extend(elements.rev().map(|element| self.page_offset(&element[8..])));
                 continue;

@@ -99,7 +99,7 @@ impl Plan<'_> {
         let owners = self.owners(range)?;
         for shard in &owners {
             let revision = match position {
-                Position::Sole(revision) => Some(*revision).filter(|_| owners.len() == 1),
+                Position::Sole(revision) => (owners.len() == 1).then_some(*revision),
                 Position::OfShards(revisions) => revisions.get(*shard),
             };
             let read_revision = revision.ok_or_else(expired)?;

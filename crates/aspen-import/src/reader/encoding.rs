@@ -40,8 +40,8 @@ fn without_mark(start: &[u8]) -> &'static Encoding {
         (even, 0) if is_many(even) => (UTF_16BE, 1),
         _ => return UTF_8,
     };
-    let is_structured = |pair: &[u8]| pair[1 - low] == 0 && b"\t\n\r,;{".contains(&pair[low]);
-    if start.chunks_exact(2).any(is_structured) { encoding } else { UTF_8 }
+    let is_structured = |pair: &[u8; 2]| pair[1 - low] == 0 && b"\t\n\r,;{".contains(&pair[low]);
+    if start.as_chunks().0.iter().any(is_structured) { encoding } else { UTF_8 }
 }
 
 /// Converts text to UTF-8 while it is read.

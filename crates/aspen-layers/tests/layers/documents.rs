@@ -1,6 +1,5 @@
 //! Documents over the reference store, as their users see them.
 #![cfg(feature = "documents")]
-#![allow(clippy::result_large_err)]
 
 mod collections;
 mod field_list;

@@ -8,9 +8,9 @@ use aspen_core::trace::TraceContext;
 use aspen_core::{ClientRequest, ClientResponse, GroupId};
 use iroh::endpoint::{Connection, ReadError};
 use irpc::RpcMessage;
-use irpc::rpc::ERROR_CODE_INVALID_POSTCARD;
 
 use crate::CallError;
+use crate::connection::close::ResetCode;
 use crate::connection::dial::DialError;
 use crate::connection::send_queue::{SMALL_BYTES_MAX, SendQueue};
 use crate::connection::transfer::{self, Responses, SendError};
@@ -143,7 +143,7 @@ async fn receive<T: RpcMessage>(
 /// Returns whether the node reset the stream without handling its requests.
 fn is_undecodable(error: &io::Error) -> bool {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<ReadError>());
-    cause == Some(&ReadError::Reset(ERROR_CODE_INVALID_POSTCARD.into()))
+    cause == Some(&ReadError::Reset(ResetCode::Undecodable.into()))
 }
 
 fn send_failed(connection: &Connection, error: &SendError) -> CallError {

@@ -1,8 +1,8 @@
-//! Close codes of connections, in one place so that none is reused.
+//! Close codes of connections and reset codes of streams, in one place so that none is reused.
 
 use iroh::endpoint::{Connection, ConnectionError, VarInt};
 
-/// The application close codes. 1 is taken by irpc for an oversized message.
+/// The application close codes. 1 is not used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub(crate) enum CloseCode {
@@ -43,6 +43,23 @@ impl CloseCode {
 
 impl From<CloseCode> for VarInt {
     fn from(code: CloseCode) -> Self {
+        Self::from_u32(code as u32)
+    }
+}
+
+/// Why a node reset a stream without handling its request. Every release expects these numbers,
+/// which differ from irpc's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u32)]
+pub(crate) enum ResetCode {
+    /// The request exceeds the limit.
+    TooLarge = 1,
+    /// The request is malformed, incomplete or from a later version.
+    Undecodable = 2,
+}
+
+impl From<ResetCode> for VarInt {
+    fn from(code: ResetCode) -> Self {
         Self::from_u32(code as u32)
     }
 }

@@ -1,7 +1,7 @@
 //! Congestion control: CUBIC, with a window that is closed while a packet would be dropped here.
 //!
 //! A connection's task that has received a burst has used up its budget in tokio's cooperative
-//! scheduling. The socket then answers "pending", and iroh 1.4 drops the packet: the window
+//! scheduling. The socket then answers "pending", and iroh drops the packet: the window
 //! shrinks, and both sides may wait 25 ms for a probe. A task without budget is polled again at
 //! once, so the packet can wait for that.
 

@@ -82,7 +82,7 @@ impl Browser {
 
 /// Returns one address of each interface that is up and supports multicast, IPv4 if it has one.
 async fn multicast_interfaces() -> Result<BTreeSet<IpAddr>, DiscoveryError> {
-    let all = runtime::spawn_blocking(netdev::get_interfaces).await;
+    let all = runtime::spawn_blocking(|| netdev::interfaces().collect::<Vec<_>>()).await;
     let all = all.map_err(DiscoveryError::start("mDNS"))?;
     let usable = all.iter().filter(|interface| interface.is_up() && interface.is_multicast());
     let addresses: BTreeSet<IpAddr> =

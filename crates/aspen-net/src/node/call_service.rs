@@ -7,7 +7,6 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use irpc::channel::mpsc::{Receiver as Calls, Sender as Answers};
-use tokio::sync::mpsc;
 
 use crate::node::call_stream::PeerAnswer;
 use crate::protocol::{CALLS_PER_MESSAGE_MAX, Numbered};
@@ -29,34 +28,16 @@ pub(crate) async fn serve_calls(
     mut calls: Calls<Vec<Numbered<PeerRequest>>>,
     answers: Answers<Vec<Numbered<PeerAnswer>>>,
 ) {
-    let (read, received) = mpsc::channel(1);
-    let reading = async move {
-        while let Ok(Some(message)) = calls.recv().await {
-            if read.send(message).await.is_err() {
-                return;
-            }
-        }
-    };
-    // Reading is a future of its own: within the `select!` below, a partly read message would be
-    // dropped whenever an answer is ready.
-    tokio::join!(reading, handle_calls(&handler, from, received, &answers));
-}
-
-async fn handle_calls(
-    handler: &Arc<dyn PeerHandler>,
-    from: NodeId,
-    mut received: mpsc::Receiver<Vec<Numbered<PeerRequest>>>,
-    answers: &Answers<Vec<Numbered<PeerAnswer>>>,
-) {
     let mut running = Running::new();
     let mut ended = false;
     while !(ended && running.is_empty()) {
         tokio::select! {
             biased;
-            message = received.recv(), if !ended && running.len() < CALLS_IN_FLIGHT_MAX => {
+            message = calls.recv(), if !ended && running.len() < CALLS_IN_FLIGHT_MAX => {
+                let message = message.ok().flatten();
                 ended = message.is_none();
                 for call in message.into_iter().flatten() {
-                    running.push(handle(Arc::clone(handler), from, call).boxed());
+                    running.push(handle(Arc::clone(&handler), from, call).boxed());
                 }
             }
             Some(first) = running.next() => {

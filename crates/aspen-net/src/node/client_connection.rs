@@ -210,7 +210,6 @@ async fn send_parts<R: RpcMessage>(
     let sending = async {
         let mut bytes = 0;
         loop {
-            // `closed` locks the sender, so it must not run beside `send`.
             let responses = tokio::select! {
                 biased;
                 responses = unsent.recv() => responses,

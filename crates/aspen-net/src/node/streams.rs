@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use aspen_core::access::quota;
 use aspen_core::runtime;
-use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
-use irpc::rpc::{ERROR_CODE_INVALID_POSTCARD, ERROR_CODE_MAX_MESSAGE_SIZE_EXCEEDED};
+use iroh::endpoint::{Connection, RecvStream, SendStream};
 use irpc::util::{AsyncReadVarintExt, WriteVarintExt};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::connection::close::ResetCode;
 use crate::connection::transfer::take_end;
 use crate::protocol::{REQUEST_BYTES_MAX, Request};
 
@@ -123,8 +123,8 @@ async fn read_request<S: Request>(
         }
     };
     // Errors mean that the caller has already ended the stream.
-    let _ = send.reset(VarInt::from_u32(code));
-    let _ = recv.stop(VarInt::from_u32(code));
+    let _ = send.reset(code.into());
+    let _ = recv.stop(code.into());
     None
 }
 
@@ -146,10 +146,10 @@ async fn while_arriving<T>(
     Err(io::ErrorKind::TimedOut.into())
 }
 
-fn refusal_code(error: &io::Error) -> u32 {
+fn refusal_code(error: &io::Error) -> ResetCode {
     match error.kind() {
-        io::ErrorKind::FileTooLarge => ERROR_CODE_MAX_MESSAGE_SIZE_EXCEEDED,
-        _ => ERROR_CODE_INVALID_POSTCARD,
+        io::ErrorKind::FileTooLarge => ResetCode::TooLarge,
+        _ => ResetCode::Undecodable,
     }
 }
 

@@ -131,12 +131,14 @@ async fn a_member_that_sends_garbage_loses_the_stream_only() {
     for bytes in garbage() {
         send_garbage(&connection, &bytes).await;
     }
-    // The length of a request of 16 MiB, as a varint; the node does not wait for the rest.
-    let (mut send, mut recv) = connection.open_bi().await.unwrap();
-    send.write_all(&[0x80, 0x80, 0x80, 0x08]).await.unwrap();
-    let refused = runtime::timeout(PATIENCE, recv.read_to_end(64)).await.unwrap().unwrap_err();
-    let too_large = ReadToEndError::Read(ReadError::Reset(1u32.into()));
-    assert_eq!(refused, too_large, "irpc's code for an oversized message");
+    // The length of a request of 16 MiB, whose rest the node does not wait for, and an unknown
+    // variant. Released clients expect these codes.
+    for (request, code) in [(&[0x80, 0x80, 0x80, 0x08][..], 1u32), (&[1, 99], 2)] {
+        let (mut send, mut recv) = connection.open_bi().await.unwrap();
+        send.write_all(request).await.unwrap();
+        let refused = runtime::timeout(PATIENCE, recv.read_to_end(64)).await.unwrap().unwrap_err();
+        assert_eq!(refused, ReadToEndError::Read(ReadError::Reset(code.into())));
+    }
     assert!(connection.close_reason().is_none(), "{:?}", connection.close_reason());
     assert!(nodes[0].handler.peer_calls.lock().is_empty());
     let second = nodes.remove(1);

@@ -79,12 +79,12 @@ fn stopped_while_down(signal: &str) -> ExitCode {
 /// Tells systemd that the node is ready once its ticket file exists, which units that start after
 /// it may read. A restarted node writes the file without waiting for leaders: the first node of a
 /// cluster that restarts has none until the others are started.
-async fn notify_when_ready(ticket_file: PathBuf) -> std::convert::Infallible {
+async fn notify_when_ready(ticket_file: PathBuf) -> ! {
     loop {
         let file = ticket_file.clone();
         if runtime::spawn_blocking(move || file.exists()).await.unwrap_or(false) {
             notify_systemd(NotifyState::Ready);
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         runtime::sleep(TICKET_CHECK_INTERVAL).await;
     }
@@ -97,7 +97,7 @@ async fn serve_once(node: Node, dir: &Path, signals: &mut Signals) -> ServiceEnd
             tracing::info!(signal = name, "stopping; a second signal stops at once");
             ServiceEnd::Exit(ExitCode::SUCCESS)
         }
-        never = notify_when_ready(dir.join("ticket")) => match never {},
+        never = notify_when_ready(dir.join("ticket")) => never,
         () = node.removed() => {
             tracing::warn!("this node was removed from the cluster; delete its data directory");
             ServiceEnd::Exit(ExitCode::SUCCESS)

@@ -95,7 +95,7 @@ impl Session {
                     let is_next = sequence == state.next;
                     state.next += u64::from(is_next);
                     self.begun.notify_waiters();
-                    return Some(state).filter(|_| is_next);
+                    return is_next.then_some(state);
                 }
                 drop(state);
                 begun.await;

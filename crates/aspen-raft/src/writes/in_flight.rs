@@ -31,7 +31,7 @@ impl InFlight {
     pub(crate) fn enter(self: &Arc<Self>, amount: usize) -> Option<InFlightPermit> {
         let fits = |count: usize| count.checked_add(amount).filter(|sum| *sum <= self.max);
         self.count
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, fits)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, fits)
             .ok()
             .map(|_| InFlightPermit { of: self.clone(), amount })
     }

@@ -80,7 +80,7 @@ fn revision_in(
     shards: u16,
 ) -> Result<Revision, InvalidRequest> {
     let found = match position {
-        Position::Sole(revision) => Some(*revision).filter(|_| shards == 1),
+        Position::Sole(revision) => (shards == 1).then_some(*revision),
         Position::OfShards(revisions) => revisions.get(shard),
     };
     found.ok_or_else(|| {

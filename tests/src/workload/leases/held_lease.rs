@@ -124,7 +124,7 @@ impl HeldLease {
             is_spread,
             generation,
         };
-        Ok(Some(held).filter(|_| attached))
+        Ok(attached.then_some(held))
     }
 
     /// Sets the keys and attaches them to the lease.

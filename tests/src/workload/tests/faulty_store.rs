@@ -269,7 +269,6 @@ fn version_of(past: &MemoryStore, compare: &Compare, revision: Revision) -> u64 
     }
 }
 
-#[allow(clippy::result_large_err, reason = "it is the error of the trait")]
 fn result(reply: Reply) -> Result<TransactionOutcome, WriteError> {
     match reply {
         Reply::Transaction(outcome) => Ok(outcome),

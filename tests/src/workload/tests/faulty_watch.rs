@@ -42,7 +42,7 @@ impl FaultyWatchSource {
             let moved = store.revision() > self.after;
             self.after = self.after.max(store.revision());
             let progress = WatchUpdate::Progress { revision: self.after };
-            return Ok(Some(progress).filter(|_| moved && self.request.progress));
+            return Ok((moved && self.request.progress).then_some(progress));
         };
         events.retain(|event| event.revision() == revision);
         if !self.request.previous {
@@ -55,7 +55,7 @@ impl FaultyWatchSource {
             events.pop();
         }
         let told = WatchUpdate::Events { revision, events: events.into() };
-        Ok(Some(told).filter(|_| !self.store.misbehaves(StoreBug::SkippedEvents)))
+        Ok((!self.store.misbehaves(StoreBug::SkippedEvents)).then_some(told))
     }
 }
 

@@ -75,8 +75,7 @@ impl<'a> Catalog<'a> {
             let later = usable.partition_point(|it| it.header.begun_ms < base.header.taken_ms);
             let gap = self.gap_before(later).or_else(|| {
                 let path = base.path.display();
-                Some(format!("the changes after {path} are missing"))
-                    .filter(|_| later < usable.len())
+                (later < usable.len()).then(|| format!("the changes after {path} are missing"))
             });
             return Reach {
                 state,

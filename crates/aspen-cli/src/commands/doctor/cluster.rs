@@ -304,7 +304,7 @@ fn lag(earlier: &ClusterSample, sample: &ClusterSample, id: NodeId) -> Option<Fi
 fn syncs(earlier: &ClusterSample, sample: &ClusterSample, id: NodeId) -> Option<Finding> {
     let recent = sample.report_since(earlier, id).map(|it| it.syncs).unwrap_or_default();
     // Few syncs mean little load, or a disk so slow that it manages no more.
-    let all = Some(sample.report(id)?.syncs).filter(|_| recent.count() < RECENT_SYNCS_MIN);
+    let all = (recent.count() < RECENT_SYNCS_MIN).then_some(sample.report(id)?.syncs);
     let p99 = recent.percentile(99).max(all.and_then(|all| all.percentile(99)))?;
     judge_syncs(&format!("node {id}"), p99)
 }

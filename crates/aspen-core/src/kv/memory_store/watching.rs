@@ -108,7 +108,7 @@ impl MemoryWatch {
             self.after = self.after.max(history.revision());
             let is_news = self.told.replace(self.after) < Some(self.after);
             let progress = WatchUpdate::Progress { revision: self.after };
-            return Ok(Some(progress).filter(|_| is_news && self.request.progress));
+            return Ok((is_news && self.request.progress).then_some(progress));
         };
         events.retain(|event| event.revision() == revision);
         if !self.request.previous {

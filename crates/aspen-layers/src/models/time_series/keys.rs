@@ -222,7 +222,7 @@ impl SeriesKeys {
 
     /// Points and roll-ups: all but the state.
     pub(crate) fn contents(&self) -> [KeyRange; 3] {
-        [b'b', b'q', b'r'].map(|kind| KeyRange::prefix([&self.prefix[..], &[kind]].concat()))
+        b"bqr".map(|kind| KeyRange::prefix([&self.prefix[..], &[kind]].concat()))
     }
 }
 

@@ -20,7 +20,7 @@ fn slow(cluster: &Cluster, seed: u64) -> Client {
 async fn while_counting<T>(cluster: &Cluster, keys: &[Key], reads: impl Future<Output = T>) -> T {
     let writer = cluster.healthy();
     let writes = async {
-        for count in 1_u64.. {
+        for count in 1..u64::MAX {
             for key in keys {
                 writer.store.set(key.clone(), value(&count.to_string())).await.unwrap();
             }

@@ -152,8 +152,9 @@ async fn a_torn_last_frame_is_no_damage() {
     let image = Image::new(false).await;
     // The file can be longer than the log, whose frames repeat the salts of its header.
     let (header, frames) = image.wal.split_at(32);
-    let live = frames.chunks_exact(24 + PAGE).take_while(|it| it[8..16] == header[16..24]);
-    let end = header.len() + live.map(<[u8]>::len).sum::<usize>();
+    let live =
+        frames.as_chunks::<{ 24 + PAGE }>().0.iter().take_while(|it| it[8..16] == header[16..24]);
+    let end = header.len() + live.count() * (24 + PAGE);
     for lost in [8, 16, 512, PAGE] {
         let mut torn = image.clone();
         torn.wal[end - lost..end].fill(0);
