@@ -5,8 +5,12 @@
 //! 172.17.0.1, and pods inherit each other's addresses. The name is an extra ALPN protocol, which
 //! versions up to 0.1.3 neither send nor read.
 
+use std::sync::Arc;
+
 use iroh::EndpointId;
 use iroh::endpoint::Incoming;
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::{self, kx_group};
 
 const PREFIX: &[u8] = b"aspen/to/";
 
@@ -16,6 +20,15 @@ const KEY_BYTES: usize = 4;
 /// Returns the ALPN protocol that names a node.
 pub(crate) fn alpn(node: EndpointId) -> Vec<u8> {
     [PREFIX, &node.as_bytes()[..KEY_BYTES]].concat()
+}
+
+/// Returns TLS algorithms whose hello fits in the first packet.
+///
+/// iroh's default depends on features that any crate of a program can enable. With its post-quantum
+/// key exchange the hello takes two packets, and no node would answer.
+pub(crate) fn crypto_provider() -> Arc<CryptoProvider> {
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    Arc::new(CryptoProvider { kx_groups, ..ring::default_provider() })
 }
 
 /// Returns whether `node` should answer a connection's first packet.

@@ -13,6 +13,7 @@ use iroh::tls::CaTlsConfig;
 use iroh::{Endpoint, EndpointId, RelayMode, RelayUrl, Watcher};
 use tokio::sync::watch;
 
+use crate::connection::addressee;
 use crate::connection::congestion::CooperativeCubicFactory;
 use crate::connection::paths::AdvertisedFirst;
 use crate::connection::receive_window::{
@@ -69,7 +70,8 @@ pub(crate) fn builder(
         Some(url) => RelayMode::custom([url]),
         None => RelayMode::Disabled,
     };
-    let builder = Endpoint::builder(presets::Minimal)
+    let builder = Endpoint::builder(presets::Empty)
+        .crypto_provider(addressee::crypto_provider())
         .relay_mode(relay)
         .dns_resolver(relay_dns::resolver())
         .ca_tls_config(roots.clone())

@@ -18,7 +18,8 @@ const MEMBER_KEY: [u8; 32] = [9; 32];
 const MEMBER: u64 = 3;
 
 async fn raw_endpoint() -> Endpoint {
-    let builder = Endpoint::builder(presets::Minimal)
+    let builder = Endpoint::builder(presets::Empty)
+        .crypto_provider(rustls::crypto::ring::default_provider().into())
         .relay_mode(RelayMode::Disabled)
         .secret_key(iroh::SecretKey::from_bytes(&MEMBER_KEY))
         .clear_ip_transports();

@@ -7,7 +7,9 @@ use iroh::{Endpoint, EndpointAddr, EndpointId, RelayMode, TransportAddr};
 use crate::support::*;
 
 async fn raw_endpoint() -> Endpoint {
-    let builder = Endpoint::builder(presets::Minimal).relay_mode(RelayMode::Disabled);
+    let builder = Endpoint::builder(presets::Empty)
+        .crypto_provider(rustls::crypto::ring::default_provider().into())
+        .relay_mode(RelayMode::Disabled);
     let builder = builder.clear_ip_transports().bind_addr("127.0.0.1:0").unwrap();
     builder.bind().await.unwrap()
 }
@@ -112,7 +114,8 @@ async fn a_member_that_sends_garbage_loses_the_stream_only() {
     let records: Vec<_> =
         nodes.iter().map(|node| node.net.record()).chain(std::iter::once(record)).collect();
     nodes.iter().for_each(|node| node.net.set_peers(records.clone()));
-    let builder = Endpoint::builder(presets::Minimal)
+    let builder = Endpoint::builder(presets::Empty)
+        .crypto_provider(rustls::crypto::ring::default_provider().into())
         .relay_mode(RelayMode::Disabled)
         .secret_key(iroh::SecretKey::from_bytes(&[9; 32]))
         .clear_ip_transports()

@@ -28,7 +28,9 @@ fn memory_kib(node: &Child, field: &str) -> u64 {
 }
 
 async fn endpoint() -> Endpoint {
-    let builder = Endpoint::builder(presets::Minimal).relay_mode(RelayMode::Disabled);
+    let builder = Endpoint::builder(presets::Empty)
+        .crypto_provider(rustls::crypto::ring::default_provider().into())
+        .relay_mode(RelayMode::Disabled);
     let builder = builder.clear_ip_transports().bind_addr("127.0.0.1:0").unwrap();
     builder.bind().await.unwrap()
 }
