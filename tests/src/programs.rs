@@ -22,10 +22,10 @@ pub fn program(name: &str) -> PathBuf {
     path
 }
 
-/// `target/<profile>`: two levels above the test binary.
+/// `target/<profile>`: the directory above the test binary that cargo locks.
 fn profile_directory() -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    test.parent().and_then(|deps| deps.parent()).unwrap().to_owned()
+    test.ancestors().find(|directory| directory.join(".cargo-lock").exists()).unwrap().to_owned()
 }
 
 /// The command `cargo`, as if it were typed outside of a test.

@@ -18,6 +18,7 @@ const MEMBER_KEY: [u8; 32] = [9; 32];
 const MEMBER: u64 = 3;
 
 async fn raw_endpoint() -> Endpoint {
+    #[allow(deprecated, reason = "a post-quantum hello does not fit in one packet")]
     let builder = Endpoint::builder(presets::Empty)
         .crypto_provider(rustls::crypto::ring::default_provider().into())
         .relay_mode(RelayMode::Disabled)

@@ -7,6 +7,7 @@ use iroh::{Endpoint, EndpointAddr, EndpointId, RelayMode, TransportAddr};
 use crate::support::*;
 
 async fn raw_endpoint() -> Endpoint {
+    #[allow(deprecated, reason = "a post-quantum hello does not fit in one packet")]
     let builder = Endpoint::builder(presets::Empty)
         .crypto_provider(rustls::crypto::ring::default_provider().into())
         .relay_mode(RelayMode::Disabled);
@@ -114,6 +115,7 @@ async fn a_member_that_sends_garbage_loses_the_stream_only() {
     let records: Vec<_> =
         nodes.iter().map(|node| node.net.record()).chain(std::iter::once(record)).collect();
     nodes.iter().for_each(|node| node.net.set_peers(records.clone()));
+    #[allow(deprecated, reason = "a post-quantum hello does not fit in one packet")]
     let builder = Endpoint::builder(presets::Empty)
         .crypto_provider(rustls::crypto::ring::default_provider().into())
         .relay_mode(RelayMode::Disabled)

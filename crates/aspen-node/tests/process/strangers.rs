@@ -28,6 +28,7 @@ fn memory_kib(node: &Child, field: &str) -> u64 {
 }
 
 async fn endpoint() -> Endpoint {
+    #[allow(deprecated, reason = "a post-quantum hello does not fit in one packet")]
     let builder = Endpoint::builder(presets::Empty)
         .crypto_provider(rustls::crypto::ring::default_provider().into())
         .relay_mode(RelayMode::Disabled);
