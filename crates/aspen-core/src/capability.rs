@@ -48,6 +48,8 @@ capabilities! {
     SORTED_RUNS = "sorted-runs";
     /// Leases for locks and queues in a shard that is full of keys with a TTL.
     LEASE_RESERVE = "lease-reserve";
+    /// Everything in release 0.2.0 that a node of 0.1.5 cannot handle.
+    RELEASE_0_2_0 = "0.2.0";
 }
 
 impl fmt::Display for Capability {
