@@ -70,6 +70,20 @@ async fn process_nodes_and_commands_meet_through_the_relays_of_others() {
     }
 }
 
+/// Earlier releases put such a URL into tickets and the registry as it was given.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_relay_url_may_have_the_path_of_the_endpoint() {
+    let (_server, url) = relay().await;
+    let (dir, endpoint) = (tempfile::tempdir().unwrap(), format!("{url}/relay"));
+    let flags = format!("--bootstrap --listen 127.0.0.1:0 --reach relay --relay-url {endpoint}");
+    let _node = Daemon::node(Command::new(program("aspen-node")), dir.path(), 1, &flags);
+    let ticket = only_through_relay(&eventually(|| read(&dir.path().join("1/ticket"))));
+    let stored = without_addresses(&ticket.peers[0]).with_relay(&endpoint);
+    for ticket in [Ticket { peers: vec![stored], ..ticket.clone() }, ticket] {
+        eventually(|| output(&mut shell::aspen(&ticket.to_string(), "kv set relayed yes")));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_relay_may_have_a_certificate_of_a_private_ca() {
     let dir = tempfile::tempdir().unwrap();

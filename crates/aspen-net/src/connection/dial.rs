@@ -21,6 +21,7 @@ use crate::access::members::Members;
 use crate::connection::addressee;
 use crate::connection::close::{CloseCode, close_cause};
 use crate::connection::deadline::{deadline_after, within};
+use crate::connection::endpoint::parse_relay_url;
 use crate::connection::paths::AdvertisedFirst;
 use crate::connection::registry::Connections;
 use crate::connection::relay_certificate::RelayCertificate;
@@ -307,7 +308,7 @@ impl Dialer {
 
 /// Returns the relay that a peer names.
 pub(crate) fn relay_of(peer: &PeerAddress) -> Option<RelayUrl> {
-    peer.relay()?.parse().ok()
+    parse_relay_url(&peer.relay()?).ok()
 }
 
 /// Checks a relay before iroh learns of it: packets for an unreachable relay fill a queue, and then

@@ -241,12 +241,17 @@ fn has_relay_scheme(url: &str) -> bool {
     matches!(scheme.as_deref(), Some("http" | "https" | "ws" | "wss"))
 }
 
-fn parse_relay_url(text: &str) -> Result<RelayUrl, InvalidNetOptions> {
+/// Parses a relay's URL, whether it is a setting or comes from a ticket or the registry.
+pub(crate) fn parse_relay_url(text: &str) -> Result<RelayUrl, InvalidNetOptions> {
     let url = text.parse::<RelayUrl>();
     let mut url = (*url.map_err(|error| invalid("reach", &format!("relay url: {error}")))?).clone();
     // Relays do not use them, and the URL ends up in tickets and logs. This fails only for a URL
     // without a host, which these schemes do not allow.
     let _ = (url.set_username(""), url.set_password(None));
+    // iroh appends `relay` to the path, so a URL of that endpoint stands for its server. Parsing a
+    // result again must not change it, because peers parse the URL that a node publishes.
+    let prefix = format!("{}/", url.path().trim_end_matches('/').trim_end_matches("/relay"));
+    url.set_path(&prefix);
     Ok(url.into())
 }
 
@@ -335,6 +340,20 @@ mod tests {
         for text in ["relay.test:8443", "ftp://me:s3cret@relay.test", "https://me:s3cret@", ""] {
             let error = parse(text).unwrap_err().to_string();
             assert!(error.contains("relay url") && !error.contains("s3cret"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_relay_url_keeps_a_prefix_but_not_the_path_of_the_endpoint() {
+        for (text, expected) in [
+            ("http://relay", "http://relay/"),
+            ("http://relay/relay", "http://relay/"),
+            ("https://r.test/relay/?token=a", "https://r.test/?token=a"),
+            ("https://r.test/iroh/relay", "https://r.test/iroh/"),
+            ("https://r.test/my-relay", "https://r.test/my-relay/"),
+        ] {
+            assert_eq!(parse_relay_url(text).unwrap().as_str(), expected);
+            assert_eq!(parse_relay_url(expected).unwrap().as_str(), expected);
         }
     }
 }
