@@ -1,4 +1,6 @@
-//! Checks that Aspen fits beside other crates that link SQLite or use iroh.
+//! Checks that Aspen fits beside crates that link SQLite, use iroh or share its dependencies.
+
+mod features;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -33,7 +35,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 pub(crate) const NEIGHBOURS: Check = Check {
     id: "neighbours",
-    name: "programs with rusqlite, sqlx, diesel and iroh",
+    name: "programs with rusqlite, sqlx, diesel, iroh, rustls and reqwest",
     run: |_| programs().map(|()| Verdict::Passed),
 };
 
@@ -43,24 +45,25 @@ pub(crate) const OLDEST_SQLITE: Check = Check {
     run: |_| tests_on_oldest().map(|()| Verdict::Passed),
 };
 
-/// Builds and runs a new program with each set of dependencies, on one database.
+/// Builds and runs a new program with each set of dependencies, on one database. Then checks the
+/// lines for shared dependencies.
 fn programs() -> Outcome {
     let directory = empty("neighbours")?;
     write(&directory.join("main.rs"), PROGRAM)?;
     for alone in [SQLX, DIESEL] {
-        resolve(&directory, alone)?;
+        resolve(&directory, &["node"], alone)?;
     }
     let oldest = format!("rusqlite = \"={OLDEST_RUSQLITE}\"\n{OLDEST_IROH}");
     let newest = "rusqlite = \"0.44\"";
     let together = format!("rusqlite = \"0.43\"\n{SQLX}\n{DIESEL}");
     for (runs, others) in [&oldest, newest, &oldest, &together].into_iter().enumerate() {
-        resolve(&directory, others)?;
+        resolve(&directory, &["node"], others)?;
         run(within(&directory, &["run", "--quiet", "--"]).arg(runs.to_string()))?;
     }
-    Ok(())
+    features::check(&directory)
 }
 
-fn resolve(directory: &Path, others: &str) -> Outcome {
+fn resolve(directory: &Path, features: &[&str], others: &str) -> Outcome {
     let aspen = workspace::root().join("crates/aspen-db");
     let manifest = format!(
         r#"workspace = {{}}
@@ -68,7 +71,7 @@ package = {{ name = "neighbours", edition = "2024" }}
 bin = [{{ name = "neighbours", path = "main.rs" }}]
 profile.dev = {{ debug = false, incremental = false }}
 [dependencies]
-aspen-db = {{ path = {aspen:?}, default-features = false, features = ["node"] }}
+aspen-db = {{ path = {aspen:?}, default-features = false, features = {features:?} }}
 tokio = {{ version = "1", features = ["macros", "rt-multi-thread"] }}
 {others}
 "#

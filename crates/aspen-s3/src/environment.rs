@@ -2,7 +2,9 @@
 
 use aspen_core::InvalidRequest;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::{Certificate, ClientConfigKey, RetryConfig};
+use object_store::{ClientConfigKey, RetryConfig};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 
 use crate::http::S3Connector;
 
@@ -10,9 +12,6 @@ use crate::http::S3Connector;
 const REQUEST_TIMEOUT: &str = "120s";
 
 pub(crate) fn builder(bucket: &str) -> Result<AmazonS3Builder, InvalidRequest> {
-    // The HTTP client has no cryptography of its own. An error means that there is one already.
-    #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
     // Its own retries are silent, and log the bodies of responses.
     let no_retries = RetryConfig { max_retries: 0, ..RetryConfig::default() };
     let mut builder = AmazonS3Builder::from_env()
@@ -34,13 +33,14 @@ pub(crate) fn builder(bucket: &str) -> Result<AmazonS3Builder, InvalidRequest> {
     Ok(builder)
 }
 
-fn ca_bundle() -> Result<Vec<Certificate>, InvalidRequest> {
+fn ca_bundle() -> Result<Vec<CertificateDer<'static>>, InvalidRequest> {
     let Some(path) = std::env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()) else {
         return Ok(Vec::new());
     };
     let pem = std::fs::read(path)
         .map_err(|error| InvalidRequest::new(format!("cannot read AWS_CA_BUNDLE: {error}")))?;
-    let bundle = Certificate::from_pem_bundle(&pem).ok().filter(|bundle| !bundle.is_empty());
+    let bundle: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    let bundle = bundle.ok().filter(|bundle| !bundle.is_empty());
     bundle.ok_or_else(|| InvalidRequest::new("AWS_CA_BUNDLE must name a file of PEM certificates"))
 }
 

@@ -1,30 +1,27 @@
-//! The HTTP client: its certificate authorities, and its tolerance of unusual range responses.
+//! The HTTP client as object_store sees it, with its tolerance of unusual range responses.
 
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService,
 };
-use object_store::{Certificate, ClientOptions, HeaderValue};
+use object_store::{ClientOptions, HeaderValue};
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_LENGTH, CONTENT_RANGE, RANGE};
+use rustls::pki_types::CertificateDer;
 
+use crate::client;
 use crate::download::FIRST_RANGE_BYTES;
 
 #[derive(Debug)]
 pub(crate) struct S3Connector {
     /// Trusted in addition to the system's.
-    pub(crate) authorities: Vec<Certificate>,
+    pub(crate) authorities: Vec<CertificateDer<'static>>,
 }
 
 impl HttpConnector for S3Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let authorities = self.authorities.iter().cloned();
-        let options = authorities.fold(options.clone(), ClientOptions::with_root_certificate);
-        let connector = ReqwestConnector::default();
-        // On a system without authorities, HTTP works and HTTPS reports an untrusted certificate.
-        let client = connector
-            .connect(&options)
-            .or_else(|_| connector.connect(&options.with_no_system_certificates(true)))?;
-        Ok(HttpClient::new(LenientRanges(client)))
+        let client = client::build(options, &self.authorities)
+            .map_err(|source| object_store::Error::Generic { store: "S3", source })?;
+        Ok(HttpClient::new(LenientRanges(HttpClient::new(client))))
     }
 }
 

@@ -7,6 +7,7 @@
 //! response body in an error, because a server may echo the request's credentials.
 
 mod bucket;
+mod client;
 mod download;
 mod environment;
 mod error;

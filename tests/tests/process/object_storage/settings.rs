@@ -51,6 +51,20 @@ fn process_only_https_needs_certificate_authorities() {
 }
 
 #[test]
+fn process_the_client_follows_the_variables_for_proxies_and_plain_http() {
+    let proxy = MockS3::start(|_, _| refusal(403, "ByProxy"));
+    let (server, url) = (MockS3::start(MockBucket::respond), format!("http://{}", proxy.address));
+    for (variables, expected) in [
+        (&[("AWS_PROXY_URL", url.as_str())][..], "ByProxy"),
+        (&[("AWS_PROXY_URL", &url), ("AWS_PROXY_EXCLUDES", "127.0.0.1")], REACHED),
+        (&[("AWS_ALLOW_HTTP", "false")], "URL scheme is not allowed"),
+        (&[("AWS_TIMEOUT", "soon")], "AWS_TIMEOUT must be a duration"),
+    ] {
+        with(expected, failure(server.aspen("", INSPECT).envs(variables.to_vec()))).unwrap();
+    }
+}
+
+#[test]
 fn process_an_ignored_profile_and_a_missing_role_are_named() {
     let server = MockS3::start(|_, _| refusal(404, ""));
     let said = failure(without_keys(&server).env("AWS_PROFILE", "backups"));
