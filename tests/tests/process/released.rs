@@ -6,8 +6,12 @@
 //! state 5 and the first backup formats for a200506; directory 3, state 6 and backup file 2 for
 //! da86474; backup file 3, changes file 2 and collections' field lists for 92c0b773; expiry times,
 //! the TTL clock, scheduled messages, idempotency records and backup branches for 68f65a33, which
-//! are tested in `released_0_1_4`. Archives with an etcd keyspace are tested in `etcd::released`. A
-//! new format gets its own archive, and the earlier ones stay.
+//! are tested in `released_0_1_4`; state 7 and incarnations for 149acfec. Archives with an etcd
+//! keyspace are tested in `etcd::released`. A new format gets its own archive, and the earlier ones
+//! stay.
+
+mod incarnations;
+mod sorted_runs;
 
 use std::path::Path;
 use std::process::Command;
@@ -155,7 +159,7 @@ pub(crate) fn unpack(archive: &str, into: &Path) {
     let mut tar = Command::new("tar");
     // Archives share ports, and tests run in parallel.
     tar.arg("--exclude=node/listen");
-    let status = tar.arg("-xzf").arg(released.join(archive)).arg("-C").arg(into).status();
+    let status = tar.arg("-xf").arg(released.join(archive)).arg("-C").arg(into).status();
     assert!(status.unwrap().success());
 }
 

@@ -8,8 +8,9 @@
 //! `68f65a33-branches.tar.gz` has two continuous backups of that node, `clock` and `fork`, with two
 //! branches each. The changes of a branch set `branch` to its name, and add the key `only-NAME`.
 //!
-//! TTLs pause while a node is stopped, so the idempotency records have almost ten minutes left
-//! whenever they are unpacked. Expiry times and delays follow the wall clock, and end in 2035.
+//! The TTLs of earlier releases keep their remaining time, so the idempotency records have almost
+//! ten minutes left whenever they are unpacked. Expiry times and delays follow the wall clock, and
+//! end in 2035.
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -148,7 +149,7 @@ fn large(version: u32) -> String {
 
 /// Checks, to a second, the Unix time at which a countdown ends, however long it takes to read.
 #[track_caller]
-fn ends_at(unix_ms: u64, read_remaining_ms: impl FnOnce() -> u64) {
+pub(crate) fn ends_at(unix_ms: u64, read_remaining_ms: impl FnOnce() -> u64) {
     let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     let (before, remaining, after) = (now_ms(), read_remaining_ms(), now_ms());
     let end = before + remaining - 1_000..=after + remaining + 1_000;
@@ -156,7 +157,7 @@ fn ends_at(unix_ms: u64, read_remaining_ms: impl FnOnce() -> u64) {
 }
 
 /// Starts the unpacked node without compaction, and returns it with its ticket once it serves.
-fn start(dir: &Path) -> (Daemon, String) {
+pub(crate) fn start(dir: &Path) -> (Daemon, String) {
     let ticket_file = dir.join("node/ticket");
     let _ = std::fs::remove_file(&ticket_file);
     let mut node = Command::new(program("aspen-node"));
@@ -168,7 +169,7 @@ fn start(dir: &Path) -> (Daemon, String) {
     (node, ticket)
 }
 
-fn run(ticket: &str, arguments: &str) -> String {
+pub(crate) fn run(ticket: &str, arguments: &str) -> String {
     output(&mut aspen(ticket, arguments)).unwrap()
 }
 
@@ -178,7 +179,7 @@ fn number(ticket: &str, arguments: &str, field: &str) -> u64 {
     serde_json::from_str::<Value>(&text).unwrap()[field].as_u64().unwrap()
 }
 
-fn remaining_ms(ticket: &str, key: &str) -> u64 {
+pub(crate) fn remaining_ms(ticket: &str, key: &str) -> u64 {
     number(ticket, &format!("kv ttl {key}"), "remaining_ms")
 }
 
@@ -189,7 +190,7 @@ fn rows(ticket: &str, query: &str) -> Vec<String> {
 }
 
 /// Returns the messages that `aspen queue peek` lists.
-fn bodies(ticket: &str, arguments: &str) -> Vec<String> {
+pub(crate) fn bodies(ticket: &str, arguments: &str) -> Vec<String> {
     let csv = run(ticket, &format!("queue peek {arguments} --format csv"));
     csv.lines().skip(1).map(|row| row.rsplit_once(',').unwrap().1.to_owned()).collect()
 }

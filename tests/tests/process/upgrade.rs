@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aspen_core::capability::Capabilities;
+use aspen_core::capability::{Capabilities, Capability};
 use aspen_tests::{ProcessCluster, skip};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -15,10 +15,10 @@ use crate::load::Load;
 use crate::shell::{Daemon, aspen, eventually, output, read, with};
 
 /// The commit of the last release.
-pub(crate) const LAST_RELEASE: &str = "68f65a33";
+pub(crate) const LAST_RELEASE: &str = "149acfec";
 
 /// The version that the last release reports.
-const LAST_VERSION: &str = "0.1.4";
+const LAST_VERSION: &str = "0.1.5";
 
 const THIS_VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -140,7 +140,9 @@ async fn upgrade_and_downgrade(commit: &str, old: &str) {
     let all = json!(Capabilities::supported());
     wait_for_status(&cluster, |it| it["finished"] == true && it["enabled"] == all);
     for id in cluster.ids() {
-        wait_until_migrated(&cluster, id);
+        if added.contains(Capability::SORTED_RUNS) {
+            wait_until_migrated(&cluster, id);
+        }
         load.more_writes(50, &cluster).await;
     }
     load.finish(&cluster).await;

@@ -6,6 +6,9 @@
 //!
 //! `92c0b773-backups.tar.gz` has backups of the same data with its credentials, and also the queue
 //! `mail` and the collection `towns`.
+//!
+//! `149acfec-etcd.tar.gz` and `149acfec-backups.tar.gz` have the same data as those of da86474 and
+//! 92c0b773, in the formats of that release.
 
 use std::path::Path;
 use std::process::Command;
@@ -29,6 +32,10 @@ const LEASE_OF_DA86474: i64 = 1_093_834_676_133_046_441;
 
 /// The same for 92c0b773.
 const LEASE_OF_92C0B773: i64 = 8_228_547_648_272_276_333;
+
+/// The same for the node and the backups of 149acfec.
+const LEASE_OF_149ACFEC_NODE: i64 = 5_676_976_113_848_845_757;
+const LEASE_OF_149ACFEC_BACKUPS: i64 = 1_918_355_208_284_967_085;
 
 fn run(ticket: &str, arguments: &str) -> Result<String, String> {
     output(&mut aspen(ticket, arguments)).map(|text| text.trim().to_owned())
@@ -80,11 +87,20 @@ async fn has_archived_data(ticket: &str, etcd: &RemoteEtcd, lease: i64, is_conti
     client.close().await;
 }
 
-/// The second round opens what this version has written.
 #[tokio::test(flavor = "multi_thread")]
 async fn process_a_killed_node_of_da86474_keeps_its_keyspace_users_and_tickets() {
+    open_killed_node("da86474-etcd.tar.gz", LEASE_OF_DA86474).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_killed_node_of_149acfec_keeps_its_keyspace_users_and_tickets() {
+    open_killed_node("149acfec-etcd.tar.gz", LEASE_OF_149ACFEC_NODE).await;
+}
+
+/// The second round opens what this version has written.
+async fn open_killed_node(archive: &str, lease: i64) {
     let dir = tempfile::tempdir().unwrap();
-    unpack("da86474-etcd.tar.gz", dir.path());
+    unpack(archive, dir.path());
     let ticket_file = dir.path().join("node/ticket");
     for _ in 0..2 {
         let [endpoint] = free_ports().map(Endpoint);
@@ -97,7 +113,7 @@ async fn process_a_killed_node_of_da86474_keeps_its_keyspace_users_and_tickets()
 
         let anonymous = endpoint.grpc().await;
         let root = anonymous.login("root", "root-password").await.unwrap();
-        has_archived_data(&admin, &root, LEASE_OF_DA86474, false).await;
+        has_archived_data(&admin, &root, lease, false).await;
         users_keep_their_roles(&anonymous, created("/app/key-2", "value 2", 3), 5).await;
         tickets_keep_their_scopes(&admin, dir.path());
         std::fs::remove_file(&ticket_file).unwrap();
@@ -142,18 +158,30 @@ async fn process_backups_of_da86474_restore_both_keyspaces() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn process_a_backup_file_of_92c0b773_restores_data_credentials_and_columns() {
-    restore_backup_of_92c0b773(false).await;
+    restore_with_credentials("92c0b773-backups.tar.gz", LEASE_OF_92C0B773, false).await;
 }
 
 /// Its changes add a key to each keyspace, and the ticket `later`.
 #[tokio::test(flavor = "multi_thread")]
 async fn process_a_continuous_backup_of_92c0b773_restores_its_later_changes() {
-    restore_backup_of_92c0b773(true).await;
+    restore_with_credentials("92c0b773-backups.tar.gz", LEASE_OF_92C0B773, true).await;
 }
 
-async fn restore_backup_of_92c0b773(is_continuous: bool) {
+#[tokio::test(flavor = "multi_thread")]
+async fn process_backups_of_149acfec_restore_data_credentials_and_later_changes() {
+    for is_continuous in [false, true] {
+        restore_with_credentials(
+            "149acfec-backups.tar.gz",
+            LEASE_OF_149ACFEC_BACKUPS,
+            is_continuous,
+        )
+        .await;
+    }
+}
+
+async fn restore_with_credentials(archive: &str, lease: i64, is_continuous: bool) {
     let dir = tempfile::tempdir().unwrap();
-    unpack("92c0b773-backups.tar.gz", dir.path());
+    unpack(archive, dir.path());
     let path = dir.path().join(if is_continuous { "continuous" } else { "file" });
     let (target, [endpoint]) = cluster("").await;
     let ticket = &target.ticket();
@@ -162,7 +190,7 @@ async fn restore_backup_of_92c0b773(is_continuous: bool) {
 
     let anonymous = endpoint.grpc().await;
     let root = anonymous.login("root", "root-password").await.unwrap();
-    has_archived_data(ticket, &root, LEASE_OF_92C0B773, is_continuous).await;
+    has_archived_data(ticket, &root, lease, is_continuous).await;
     users_keep_their_roles(&anonymous, created("/app/key-3", "value 3", 4), 0).await;
     assert_eq!(run(ticket, "kv get after-base").is_ok(), is_continuous);
     assert_eq!(run(ticket, "ticket reissue later").is_ok(), is_continuous);
