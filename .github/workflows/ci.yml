@@ -23,6 +23,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          # The documented programs of the last release come from the history.
+          fetch-depth: 0
           persist-credentials: false
       - run: rustup toolchain install
       - uses: actions/setup-node@v6

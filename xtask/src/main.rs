@@ -7,13 +7,13 @@
     reason = "the task runner is no part of the simulated system: it may read clocks and sleep"
 )]
 
-mod api;
 mod bench;
 mod check;
 mod cluster;
 mod coverage;
 mod deb;
 mod dist;
+mod documented;
 mod exec;
 mod failure;
 mod fix;
@@ -61,8 +61,8 @@ enum Task {
     Lint,
     /// Lint, type-check and test the Python package. Part of `test --extended`.
     Python(python::PythonArguments),
-    /// Check that the public API is compatible with the last release.
-    Api(api::ApiArguments),
+    /// Check that the last release's documented programs compile. Part of `test --extended`.
+    Documented,
     /// Lint and type-check the console, and test the HTTP API. Part of `test --extended`.
     Http,
     /// Run the lints and build the documentation. Does not modify files.
@@ -97,7 +97,7 @@ fn main() -> ExitCode {
         Task::Releases(arguments) => releases::run(&arguments),
         Task::Lint => lint::run(),
         Task::Python(arguments) => python::run(&arguments),
-        Task::Api(arguments) => api::run(&arguments),
+        Task::Documented => documented::run(),
         Task::Http => http::run(),
         Task::Verify => verify::run(),
         Task::Fix => fix::run(),

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The commits of the releases, oldest first.
-pub(crate) const RELEASES: &[&str] = &["5435214", "a200506", "da86474a", "92c0b773", "68f65a33"];
+const RELEASES: &[&str] = &["5435214", "a200506", "da86474a", "92c0b773", "68f65a33", "149acfec"];
 
 pub(crate) const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 
@@ -46,10 +46,17 @@ fn provide(commit: &str) -> Outcome {
     Ok(())
 }
 
+/// Fails unless the repository has the commit of a release.
+pub(crate) fn require_history(commit: &str) -> Outcome {
+    git(&["cat-file", "-e", commit]).map(drop).map_err(|error| {
+        let advice = "use a git clone, and run `git fetch --unshallow` if it is shallow";
+        Failure::of(format!("the sources of release {commit} are missing; {advice}"), error)
+    })
+}
+
 fn build(commit: &str, archive: &Path) -> Outcome {
     exec::require("xz", "on Debian, install xz-utils")?;
-    git(&["cat-file", "-e", commit])
-        .map_err(|error| Failure::of("building a release needs the full git history", error))?;
+    require_history(commit)?;
     let programs = build_commit(commit, Profile::Release)?.node.with_file_name("");
     // An interrupted run must not leave an archive that looks complete.
     let partial = archive.with_extension("partial");

@@ -3,8 +3,8 @@
 //! Every tier builds the whole workspace with the same settings and selects its tests with a
 //! filter, so that all tiers share their build artifacts.
 
-use crate::api::API;
 use crate::check::{CLIENT_ONLY, Check, DENY, DOCS, FUZZ, PACKAGES, Verdict, both, run_all};
+use crate::documented::DOCUMENTED;
 use crate::exec::{self, cargo, is_installed};
 use crate::failure::{Failure, Outcome};
 use crate::full::{self, Selection};
@@ -65,7 +65,7 @@ const REPEAT: Check =
 const REPEAT_WITHOUT_LOAD: Check = Check { run: |scope| repeated_tests(scope, false), ..REPEAT };
 
 const DEFAULT: &[Check] = &[TESTS, DOC_TESTS];
-const EXTENDED: &[Check] = &[EXTENDED_TESTS, HTTP, PYTHON, DOCS, PACKAGES];
+const EXTENDED: &[Check] = &[EXTENDED_TESTS, DOCUMENTED, HTTP, PYTHON, DOCS, PACKAGES];
 
 /// The targets with tests. Examples count only with `test = true`; clippy compiles the others.
 pub(crate) const TARGETS: [&str; 2] = ["--workspace", "--tests"];
@@ -78,7 +78,7 @@ const EXTENDED_FILTER: &str = "(test(/(^|::)slow_/) or (package(aspen-tests) and
 pub(crate) const PROGRAMS_BUILT: &str = "XTASK_PROGRAMS_BUILT";
 
 fn full_steps() -> Vec<Check> {
-    let last = [SLOW_SIMULATION, IGNORED_TESTS, SLOW_PYTHON, CONSOLE, CLIENT_ONLY, FUZZ, DENY, API];
+    let last = [SLOW_SIMULATION, IGNORED_TESTS, SLOW_PYTHON, CONSOLE, CLIENT_ONLY, FUZZ, DENY];
     [&[TOOLS], LINTS, DEFAULT, &[EARLIER_RELEASES], EXTENDED, &[NEIGHBOURS, OLDEST_SQLITE], &last]
         .concat()
 }

@@ -1,11 +1,11 @@
-//! External programs that `cargo xtask test --full` and `cargo xtask api` need.
+//! External programs that `cargo xtask test --full` needs.
 
 use crate::check::{Check, Verdict};
 use crate::exec::{cargo, is_installed, run};
 use crate::failure::{Failure, Outcome};
 
 /// Programs that cargo installs.
-const FROM_CARGO: [&str; 4] = ["cargo-nextest", "cargo-deny", "cargo-deb", "cargo-semver-checks"];
+const FROM_CARGO: [&str; 3] = ["cargo-nextest", "cargo-deny", "cargo-deb"];
 
 /// Programs of the system, each with the Debian package that has it.
 const FROM_SYSTEM: [(&str, &str); 24] = [

@@ -1,4 +1,4 @@
-//! Errors that callers recognize by their text, because the error types are frozen.
+//! Errors that callers recognize by their text.
 
 use std::fmt::Display;
 use std::path::Path;

@@ -6,8 +6,6 @@ use aspen_core::LeaseId;
 /// something else, as a float or a hash, are nearly always larger.
 const SHOWN_MAX: u64 = 1 << 48;
 
-// The next four are wrappers because `cargo xtask api` cannot follow re-exports across crates.
-
 /// Returns whether the bytes are non-blank UTF-8 with no control characters except whitespace.
 pub fn is_text(bytes: &[u8]) -> bool {
     aspen_layers::number::is_text(bytes)

@@ -36,6 +36,7 @@ pub(crate) use guard::build as build_commit;
 
 use crate::cluster::{Binaries, Interrupt, Profile};
 use crate::failure::{Failure, Outcome};
+use crate::releases::LAST_RELEASE;
 use clap::builder::ArgPredicate::IsPresent;
 use client_options::ClientOptions;
 use peer::{Driver, Peer};
@@ -66,10 +67,11 @@ pub(crate) struct BenchArguments {
     windows: Vec<(Workload, u16)>,
     #[command(flatten)]
     client_options: ClientOptions,
-    /// Compare the working tree with this commit, and fail when an operation has become dearer.
+    /// Compare the working tree with this commit, by default the last release, and fail when an
+    /// operation has become dearer.
     /// Unless told otherwise: puts, gets and scans with 1 and 64 clients, for 5 s in each turn.
     /// A directory with built programs can stand for the commit.
-    #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = "main")]
+    #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = LAST_RELEASE)]
     #[arg(conflicts_with_all = ["peer", "json"])]
     guard: Option<String>,
     /// By how many percent the processor time or the instructions of an operation may rise.

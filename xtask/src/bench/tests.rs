@@ -9,6 +9,7 @@ use super::workload::Workload;
 use super::{BenchArguments, Load, Plan, index_vs_scan, restart, rows, table};
 use crate::cluster::Interrupt;
 use crate::cluster::fixture::{Fixture, NODE};
+use crate::releases::LAST_RELEASE;
 use clap::{Args, FromArgMatches};
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ fn parse(options: &str) -> Result<BenchArguments, clap::Error> {
 fn the_guard_and_the_sustained_run_have_their_own_defaults() {
     let memory = |options| parse(options).unwrap().testbed().unwrap().hosts.memory_bytes;
     assert_eq!(["--guard", "--workload put"].map(memory), [Some(0), None]);
+    assert_eq!(parse("--guard").unwrap().guard.as_deref(), Some(LAST_RELEASE));
     let run = parse("--workload sustained").unwrap();
     assert_eq!((run.keys, run.seconds, run.clients), (5_000_000, 30, vec![256]));
 }

@@ -3,7 +3,6 @@
 //! A rule is a pure function from the text of the repository to findings, in a file of its own,
 //! with a test that shows it failing. A new rule is one more line in [`RULES`].
 
-mod api_list;
 mod banned_words;
 mod crate_edges;
 mod crate_list;
@@ -17,8 +16,8 @@ mod line_length;
 mod manifests;
 mod module_docs;
 mod module_titles;
-pub(crate) mod syntax;
-pub(crate) mod tree;
+mod syntax;
+mod tree;
 mod unique_types;
 mod unused_public;
 
@@ -32,7 +31,6 @@ type Rule = fn(&Tree) -> Vec<Finding>;
 /// Every rule with the name that its findings carry.
 const RULES: &[(&str, Rule)] = &[
     ("crate-edges", crate_edges::check),
-    ("api-list", api_list::check),
     ("dead-files", dead_files::check),
     ("file-size", file_size::check),
     ("function-size", function_size::check),

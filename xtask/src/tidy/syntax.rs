@@ -8,7 +8,7 @@ use syn::spanned::Spanned;
 use syn::{Attribute, File, Item};
 
 /// The parsed file. One that does not parse is left to the compiler, which says more about it.
-pub(crate) fn parse(text: &str) -> Option<Rc<File>> {
+pub(super) fn parse(text: &str) -> Option<Rc<File>> {
     thread_local! {
         /// Seven rules read every file, and parsing is most of their time.
         static PARSED: RefCell<BTreeMap<String, Option<Rc<File>>>> = RefCell::default();
@@ -28,7 +28,7 @@ pub(super) fn span_lines(span: Span) -> (usize, usize) {
 }
 
 /// Whether the attributes leave an item out of everything but test builds.
-pub(crate) fn is_test_only(attributes: &[Attribute]) -> bool {
+pub(super) fn is_test_only(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| {
         let Ok(list) = attribute.meta.require_list() else { return false };
         let condition = list.tokens.to_string().replace(' ', "");
@@ -47,7 +47,7 @@ pub(super) fn is_test_path(path: &str) -> bool {
 }
 
 /// The attributes of any item that has them.
-pub(crate) fn attributes(item: &Item) -> &[Attribute] {
+pub(super) fn attributes(item: &Item) -> &[Attribute] {
     match item {
         Item::Const(item) => &item.attrs,
         Item::Enum(item) => &item.attrs,

@@ -6,14 +6,14 @@ use std::path::Path;
 use std::process::Command;
 
 /// Repository paths, with `/`, to text. Rules see only this, so their tests need no disk.
-pub(crate) struct Tree {
+pub(super) struct Tree {
     files: BTreeMap<String, String>,
 }
 
 impl Tree {
     /// Every file under `root` that git tracks or would track. Without git, which a packaged
     /// source has not, every file outside the directories that builds and clusters write.
-    pub(crate) fn load(root: &Path) -> Outcome<Self> {
+    pub(super) fn load(root: &Path) -> Outcome<Self> {
         let paths = match tracked(root) {
             Some(paths) => paths,
             None => walked(root)?,
@@ -28,7 +28,7 @@ impl Tree {
 
     /// A tree of the given `(path, text)` pairs, for tests.
     #[cfg(test)]
-    pub(crate) fn of<const N: usize>(files: [(&str, &str); N]) -> Self {
+    pub(super) fn of<const N: usize>(files: [(&str, &str); N]) -> Self {
         Self { files: files.map(|(path, text)| (path.into(), text.into())).into() }
     }
 
@@ -36,7 +36,7 @@ impl Tree {
         self.files.len()
     }
 
-    pub(crate) fn text(&self, path: &str) -> Option<&str> {
+    pub(super) fn text(&self, path: &str) -> Option<&str> {
         self.files.get(path).map(String::as_str)
     }
 
@@ -63,7 +63,7 @@ impl Tree {
     }
 
     /// The names of the directories directly under `crates/`.
-    pub(crate) fn crate_names(&self) -> BTreeSet<&str> {
+    pub(super) fn crate_names(&self) -> BTreeSet<&str> {
         let inside = self.files.keys().filter_map(|path| path.strip_prefix("crates/"));
         inside.filter_map(|path| path.split_once('/').map(|(name, _)| name)).collect()
     }

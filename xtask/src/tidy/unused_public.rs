@@ -36,7 +36,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     unused
         .map(|(name, place)| {
             let message = format!(
-                "nothing uses `{name}`: remove it, deprecate it, or list it in \
+                "nothing uses `{name}`: remove it, or list it in \
                  xtask/src/tidy/for_dependents.txt"
             );
             Finding::error(place, message)

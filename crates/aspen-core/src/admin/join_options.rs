@@ -1,4 +1,4 @@
-//! The part of a request to join that is not in the frozen [`JoinRequest`](crate::JoinRequest).
+//! The part of a request to join that is not in [`JoinRequest`](crate::JoinRequest).
 
 use serde::{Deserialize, Serialize};
 

@@ -16,7 +16,7 @@ bounded_by!(leases_bound, EXPIRE_LEASES_MAX);
 
 /// A command that a group replicates.
 ///
-/// This enum is frozen. Newer commands are variants of `ExtendedCommand` in `aspen-storage`.
+/// Further commands are variants of `ExtendedCommand` in `aspen-storage`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// A transaction.

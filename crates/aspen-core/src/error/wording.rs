@@ -1,4 +1,4 @@
-//! Errors that another process recognizes by their text, because their types are frozen.
+//! Errors that another process recognizes by their text, because their encoding is fixed.
 //!
 //! Each has a constructor and a predicate. Released versions send and match the same text, so the
 //! part that a predicate tests must never change.

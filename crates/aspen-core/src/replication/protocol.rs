@@ -23,7 +23,7 @@ bounded_by!(eras_bound, SHARD_ERAS_MAX);
 
 /// One request of a client. Requests of one batch are independent of each other.
 ///
-/// This enum is frozen. Newer requests are in [`crate::request`].
+/// Further requests are in [`crate::request`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientRequest {
     /// Reads keys.
