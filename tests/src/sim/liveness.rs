@@ -16,7 +16,7 @@
 //! * If all disks are equally slow, requests have 30 s, and no group may hold an election.
 //! * If a shard has lost its majority, contended transactions on two others must commit in 1.9 s.
 //! * If all disks fill up, deletes after a restart must make room for puts, and no disk may run
-//!   out.
+//!   out. If small values fill them, deleting every other key must be enough.
 //! * If all reads fail for 2 s, no state may count as damaged.
 
 mod overload;
@@ -100,6 +100,7 @@ impl Trial {
                 return slow_links::play(world, *rate, *has_outage).await;
             }
             Self::DisksFill => return own_disks::fill(cluster).await,
+            Self::RunsFill => return own_disks::fill_with_runs(cluster).await,
             Self::ReadsFail => return own_disks::fail_reads(cluster).await,
             Self::Overload => return keeps_leaders(cluster, overload::play(cluster)).await,
         };

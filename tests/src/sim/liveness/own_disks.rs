@@ -7,7 +7,7 @@ use aspen_client::Client;
 use aspen_core::runtime::now;
 use aspen_core::runtime::sim::sleep;
 use aspen_core::{
-    Key, KeyRange, KeyValueStore, Value, WriteCommand, WriteError, WriteFailure, runtime,
+    Key, KeyRange, KeyValueStore, Operation, Value, WriteCommand, WriteError, WriteFailure, runtime,
 };
 use futures_util::future::{join_all, try_join_all};
 
@@ -20,6 +20,13 @@ const VOLUME_BYTES: u64 = 12 << 20;
 const WRITERS: u64 = 4;
 const PATIENCE: Duration = Duration::from_secs(90);
 const OUTAGE: Duration = Duration::from_secs(2);
+
+const RUNS_VOLUME_BYTES: u64 = 8 << 20;
+const ANCHORS: u64 = 100;
+const BATCH_KEYS: u64 = 50;
+
+/// Long enough for a flush, for history to expire, and for the merges of an idle state.
+const QUIET: Duration = Duration::from_secs(12);
 
 /// How many keys are read after an outage.
 const KEYS: u64 = 40;
@@ -78,21 +85,8 @@ pub(super) async fn fill(cluster: &SimCluster) -> Result<(), Violation> {
     // A disk that shrinks under a node is noticed only at its next check.
     sleep(Duration::from_secs(1)).await;
     let (client, check) = (&cluster.client(PROBE_CLIENT), (cluster, CAN_BE_LEFT));
-    let write_until_refused = |writer| async move {
-        for number in 0.. {
-            let is_refused = || async move {
-                match put(client, writer, number).await {
-                    Err(WriteError { failure: WriteFailure::DiskFull(_), .. }) => Ok(true),
-                    other => other.map(|()| false),
-                }
-            };
-            if eventually(check, "a put", is_refused).await? {
-                break;
-            }
-        }
-        Ok::<_, Violation>(())
-    };
-    try_join_all((0..WRITERS).map(write_until_refused)).await?;
+    let write = |writer| until_refused(cluster, move |number| put(client, writer, number));
+    try_join_all((0..WRITERS).map(write)).await?;
     restart_all(cluster);
     let found = eventually(check, "a read", || client.get(key(0, 1))).await?;
     for writer in 0..WRITERS {
@@ -101,14 +95,82 @@ pub(super) async fn fill(cluster: &SimCluster) -> Result<(), Violation> {
         eventually(check, "a delete", delete).await?;
     }
     eventually(check, "a put after the deletes", || put(client, 0, 1)).await?;
+    remove_volumes(cluster, found.is_some())
+}
+
+/// Makes numbered writes until one finds the disk full, and returns the number of that one.
+async fn until_refused<F: Future<Output = Result<(), WriteError>>>(
+    cluster: &SimCluster,
+    write: impl Fn(u64) -> F,
+) -> Result<u64, Violation> {
+    let is_refused = async |number| match write(number).await {
+        Err(WriteError { failure: WriteFailure::DiskFull(_), .. }) => Ok(true),
+        other => other.map(|()| false),
+    };
+    let mut number = 0;
+    while !eventually((cluster, CAN_BE_LEFT), "a put", || is_refused(number)).await? {
+        number += 1;
+    }
+    Ok(number)
+}
+
+fn remove_volumes(cluster: &SimCluster, has_stored: bool) -> Result<(), Violation> {
     let volumes = cluster.living().into_iter().filter_map(|machine| machine.platter.volume());
     let has_run_out = volumes.into_iter().any(|volume| volume.has_run_out());
     set_volumes(cluster, None);
-    match (found, has_run_out) {
-        (None, _) => Err(Violation::new(CAN_BE_LEFT, "puts were refused at once".to_owned())),
+    match (has_stored, has_run_out) {
+        (false, _) => Err(Violation::new(CAN_BE_LEFT, "puts were refused at once".to_owned())),
         (_, true) => Err(Violation::new(CAN_BE_LEFT, "a disk ran out of space".to_owned())),
         _ => Ok(()),
     }
+}
+
+/// The zero byte keeps these keys in one shard.
+fn anchor(number: u64) -> Key {
+    Key::new(format!("own runs\0{:03}", number % ANCHORS)).expect("it is short")
+}
+
+/// Returns the keys of a batch, which are scattered between two anchors.
+fn scattered(batch: u64) -> impl Iterator<Item = Key> {
+    (batch * BATCH_KEYS..(batch + 1) * BATCH_KEYS).map(|number| {
+        let place = number * 48_271 % 65_537;
+        Key::new(format!("own runs\0{:03}/{place:05}", ANCHORS / 2)).expect("it is short")
+    })
+}
+
+async fn write_all(
+    client: &Client,
+    operations: impl Iterator<Item = Operation>,
+) -> Result<(), WriteError> {
+    client.write(WriteCommand::Batch { operations: operations.collect() }).await.map(drop)
+}
+
+/// Fills all disks with one segment of the sorted runs, and deletes half of its keys. Each batch
+/// overwrites a key of the segment's base, so that history keeps the base and its merge waits.
+pub(super) async fn fill_with_runs(cluster: &SimCluster) -> Result<(), Violation> {
+    set_volumes(cluster, Some(RUNS_VOLUME_BYTES));
+    sleep(Duration::from_secs(1)).await;
+    let (client, check) = (&cluster.client(PROBE_CLIENT), (cluster, CAN_BE_LEFT));
+    let touch = |number| Operation::put(anchor(number), Value::default());
+    eventually(check, "a put", || write_all(client, (0..ANCHORS).map(touch))).await?;
+    sleep(QUIET).await;
+    let value = &Value::new(vec![7_u8; 820]).expect("it is within the limit");
+    let put_batch = |batch| {
+        let puts = scattered(batch).map(|key| Operation::put(key, value.clone()));
+        write_all(client, puts.chain([touch(batch)]))
+    };
+    let batches = until_refused(cluster, put_batch).await?;
+    for tenth in 0..5 {
+        sleep(QUIET).await;
+        let keys = || (0..batches).flat_map(scattered).skip(2 * tenth).step_by(10);
+        let delete = || write_all(client, keys().map(|key| Operation::Delete { key }));
+        eventually(check, "a delete", delete).await?;
+    }
+    sleep(QUIET).await;
+    for batch in batches..batches + batches / 5 {
+        eventually(check, "a put after the deletes", || put_batch(batch)).await?;
+    }
+    remove_volumes(cluster, batches > 0)
 }
 
 /// Fails all reads of all states for a moment.

@@ -26,6 +26,8 @@ pub(crate) enum Trial {
     SlowDisks { ms: u64 },
     /// The nodes' own data fills their disks.
     DisksFill,
+    /// Small values fill the disks, in runs that are too large to be merged at once.
+    RunsFill,
     /// No state can be read for a moment.
     ReadsFail,
     /// Clients offer ten times what the cluster serves.
@@ -47,7 +49,11 @@ impl Setup {
         let trial = match random.below(16) {
             _ if setup.seed % 8 == 5 => {
                 setup = setup.with_small_files();
-                if setup.seed % 16 == 5 { Trial::DisksFill } else { Trial::ReadsFail }
+                match setup.seed % 32 {
+                    5 => Trial::DisksFill,
+                    21 => Trial::RunsFill,
+                    _ => Trial::ReadsFail,
+                }
             }
             _ if setup.seed % 8 == 7 => {
                 (setup.nodes, setup.shards, setup.replication) = (5, 6, 3);
