@@ -9,10 +9,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[cfg(not(madsim))]
 fn main() -> std::process::ExitCode {
-    #[allow(unsafe_code, reason = "SQLite's allocator can be set only before its first use")]
-    // SAFETY: no other thread exists yet.
-    let is_counted = unsafe { aspen_storage::count_query_memory() };
-    debug_assert!(is_counted);
     program::run_program()
 }
 

@@ -8,7 +8,7 @@ use super::stop::StopSignal;
 
 const NO_TEMPORARY_SPACE: &str = "the temporary files of queries exceed eight times the node's \
     memory_bytes_max, or its temporary directory is full; sort or group fewer rows";
-const NO_SQL_MEMORY: &str = "the query does not fit into the node's memory (memory_bytes_max); select fewer or smaller values";
+const NO_SQL_MEMORY: &str = "the query does not fit into the memory for queries (see memory_bytes_max); select fewer or smaller values";
 
 /// The kind of a failure that a query has not caused, and its description.
 pub enum SqliteFailure {

@@ -1,13 +1,14 @@
 //! The limit on the memory of queries. SQLite has one only for the whole process, which would fail
-//! flushes too, so its allocator counts what each query's thread takes.
+//! flushes too, so its allocator counts what each query's thread takes. For any other thread, such
+//! as the host application's, it only passes the calls on.
 #![allow(unsafe_code, reason = "rusqlite has no interface for SQLite's allocator")]
 
 use std::cell::{Cell, RefCell};
 use std::ffi::{c_int, c_void};
 use std::ptr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
-use aspen_core::memory::{MemoryPool, ReservedMemory};
+use aspen_core::memory::{MemoryAccount, MemoryPool, ReservedMemory};
 use rusqlite::ffi::{self, sqlite3_mem_methods};
 
 /// What a query's permit covers: a page cache and a sorter.
@@ -15,6 +16,20 @@ pub(crate) const PERMIT_BYTES: usize = 16 << 20;
 
 /// More is reserved in steps of this size.
 const STEP_BYTES: usize = 1 << 20;
+
+/// The budget that stands in for a node's if a query has none, as in an embedded database. All such
+/// queries of a process share it.
+const DEFAULT_BUDGET_BYTES: usize = 512 << 20;
+
+static DEFAULT_POOL: LazyLock<Arc<MemoryPool>> =
+    LazyLock::new(|| MemoryAccount::new(DEFAULT_BUDGET_BYTES).held.clone());
+
+/// Runs when the program is loaded. The allocator can be set only before SQLite's first use, which
+/// may be the host application's.
+#[used]
+#[cfg_attr(target_vendor = "apple", unsafe(link_section = "__DATA,__mod_init_func"))]
+#[cfg_attr(not(target_vendor = "apple"), unsafe(link_section = ".init_array"))]
+static AT_LOAD: extern "C" fn() = wrap_allocator;
 
 static PARENT: OnceLock<ParentAllocator> = OnceLock::new();
 
@@ -40,9 +55,10 @@ thread_local! {
 pub(crate) struct CountedHeap(Option<isize>, Option<QueryHeap>);
 
 impl CountedHeap {
-    pub(crate) fn new(pool: Option<Arc<MemoryPool>>) -> Self {
-        let room = ROOM.replace(pool.is_some().then_some(PERMIT_BYTES.cast_signed()));
-        Self(room, HEAP.replace(pool.map(|pool| QueryHeap { pool, steps: Vec::new() })))
+    pub(crate) fn new(account: Option<&Arc<MemoryAccount>>) -> Self {
+        let pool = account.map_or(&*DEFAULT_POOL, |account| &account.held).clone();
+        let room = ROOM.replace(Some(PERMIT_BYTES.cast_signed()));
+        Self(room, HEAP.replace(Some(QueryHeap { pool, steps: Vec::new() })))
     }
 }
 
@@ -71,25 +87,22 @@ pub(crate) fn charge(bytes: isize) -> bool {
     true
 }
 
-/// Makes SQLite count the memory of queries. Returns `false` if it is in use already.
-///
-/// # Safety
-/// No other thread may call SQLite meanwhile.
-pub unsafe fn count_query_memory() -> bool {
-    // SAFETY: the struct consists of nullable pointers, and SQLite copies it.
+extern "C" fn wrap_allocator() {
+    // SAFETY: the struct consists of nullable pointers, and SQLite copies it. A SQLite that is in
+    // use already refuses both calls.
     unsafe {
         let mut methods: sqlite3_mem_methods = std::mem::zeroed();
         ffi::sqlite3_config(ffi::SQLITE_CONFIG_GETMALLOC, &raw mut methods);
         let (Some(malloc), Some(free), Some(realloc), Some(size)) =
             (methods.xMalloc, methods.xFree, methods.xRealloc, methods.xSize)
         else {
-            return false;
+            return;
         };
         methods.xMalloc = Some(counted_malloc);
         methods.xFree = Some(counted_free);
         methods.xRealloc = Some(counted_realloc);
-        PARENT.set(ParentAllocator { malloc, free, realloc, size }).is_ok()
-            && ffi::sqlite3_config(ffi::SQLITE_CONFIG_MALLOC, &raw const methods) == ffi::SQLITE_OK
+        PARENT.get_or_init(|| ParentAllocator { malloc, free, realloc, size });
+        ffi::sqlite3_config(ffi::SQLITE_CONFIG_MALLOC, &raw const methods);
     }
 }
 

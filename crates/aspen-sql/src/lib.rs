@@ -25,7 +25,6 @@ pub use sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 #[doc(hidden)]
 pub mod local {
     pub use crate::errors::{SqliteFailure, store_error};
-    pub use crate::heap::count_query_memory;
     pub use crate::permits::{QueryPermit, QueryPermits, closed};
     pub use crate::run::{answer, configure};
     pub use crate::sharded::{ShardState, glob_range};

@@ -65,7 +65,7 @@ pub(super) fn with_rows<T>(
     consume: impl FnOnce(Vec<String>, NextRow<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
     let _counting = CountingThread::new(stop.account().map(|it| it.temporary_files.clone()));
-    let _heap = CountedHeap::new(stop.account().map(|it| it.held.clone()));
+    let _heap = CountedHeap::new(stop.account());
     let refused = Refused::default();
     guard(&mut connection, views, &refused, stop).map_err(store_error)?;
     let failed = |error| query_error(error, &refused, stop);

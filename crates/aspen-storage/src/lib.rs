@@ -30,10 +30,10 @@ pub mod own_files;
 pub mod state;
 mod sync_mark;
 
+#[doc(hidden)]
+pub use aspen_sql::QueryAccess;
 #[doc(no_inline)]
 pub use aspen_sql::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
-#[doc(hidden)]
-pub use aspen_sql::{QueryAccess, local::count_query_memory};
 pub use early_writeback::start_writeback;
 pub use log::{
     GroupLog, LogCheck, LogDisk, LogError, LogMetrics, LogOptions, LogRecord, LogState,

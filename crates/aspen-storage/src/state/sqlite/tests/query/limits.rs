@@ -106,3 +106,19 @@ async fn too_many_queries_are_refused() {
         assert_eq!(lines(&store, "SELECT 1").await, ["1"]);
     }
 }
+
+/// Each aggregate holds a value of 1 MB. No memory budget applies here, as in an embedded database.
+#[tokio::test]
+async fn a_query_without_a_budget_is_refused_too_much_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    let [store, ..] = every_store(dir.path(), vec![put(0, &"a".repeat(1_000_000))]).await;
+    let maxima = Vec::from_iter((0..20).map(|it| format!("length(max(value || {it}))")));
+    let query = |count| {
+        let sums = vec![format!("(SELECT {} FROM kv)", maxima.join(" + ")); count];
+        let request = SqlRequest::new(format!("SELECT {}", sums.join(", ")));
+        store.query(SqlRequest { timeout_ms: 30_000, ..request })
+    };
+    let error = query(30).await.unwrap_err().to_string();
+    assert!(error.contains("does not fit into the memory"), "{error}");
+    query(1).await.unwrap();
+}
