@@ -95,6 +95,14 @@ groups:
         annotations:
           summary: "The storage of {{ $labels.instance }} has stalled ({{ $labels.cause }})."
 
+      - alert: AspenFlushFailing
+        expr: aspen_ailing{cause="flush_failing"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot write its state files."
+
       - alert: AspenNodeSlow
         expr: aspen_ailing{cause=~"slow_disk|starved"} > 0
         for: 5m

@@ -90,8 +90,18 @@ impl Core {
         let obstacle = self.integrity.migration_obstacle.lock().clone();
         let migration = obstacle.map(|it| Ailment::new(Ailment::MIGRATION_BLOCKED, false, it));
         let filling = crate::counters::table_fill::ailment(self);
-        let warnings = [certificate, migration, filling, copies::ailment(self)];
-        self.host.ailments().into_iter().chain(warnings.into_iter().flatten()).collect()
+        let others = [self.flush_ailment(), certificate, migration, filling, copies::ailment(self)];
+        self.host.ailments().into_iter().chain(others.into_iter().flatten()).collect()
+    }
+
+    /// Damage has reports of its own.
+    fn flush_ailment(&self) -> Option<Ailment> {
+        self.host.groups().iter().find_map(|group| {
+            let error =
+                group.state().flush_failure().filter(|_| group.state().damage().is_none())?;
+            let detail = format!("{} cannot be flushed: {error}", group.id());
+            Some(Ailment::new(Ailment::FLUSH_FAILING, true, detail))
+        })
     }
 
     /// Returns how much longer a leader on this node should wait for other groups. A slow node

@@ -1,6 +1,5 @@
 //! Disk guard: refuses puts while there is still room for deletes, and for all that the node owes.
 
-mod account;
 mod admission;
 mod cost;
 #[cfg(not(madsim))]
@@ -18,8 +17,9 @@ use std::time::Duration;
 
 use aspen_core::{GroupId, runtime};
 use aspen_raft::RaftHost;
+use aspen_storage::StateError;
+use aspen_storage::state::DiskAccount;
 
-use self::account::Account;
 pub(crate) use self::admission::DiskAdmission;
 pub(crate) use self::cost::Cost;
 pub(crate) use self::recent_result::RecentResult;
@@ -159,12 +159,14 @@ pub(crate) struct DiskGuard {
     probe: Arc<dyn DiskProbe>,
     limits: DiskLimits,
     used_percent: AtomicU8,
-    account: Account,
+    account: Arc<DiskAccount>,
     /// What was free, and what the states owed, at the last measurement.
     measured_free: AtomicI64,
     owed_bytes: AtomicU64,
     /// Whether the free space was down to the reserve, even after settling.
     is_at_reserve: AtomicBool,
+    /// Whether a flush has found no space. A quota shows in no other way.
+    is_refusing_flushes: AtomicBool,
     logged_level: parking_lot::Mutex<DiskLevel>,
     settling: tokio::sync::Mutex<()>,
     settlements: AtomicU64,
@@ -177,17 +179,18 @@ const UNMEASURED: u8 = u8::MAX;
 
 impl DiskGuard {
     /// A guard that has not checked the disk yet.
-    pub(crate) fn new(probe: Arc<dyn DiskProbe>, limits: DiskLimits) -> Self {
+    pub(crate) fn new(probe: Arc<dyn DiskProbe>, limits: DiskLimits, host: &RaftHost) -> Self {
         let state_sizes = RecentResult::new(Duration::ZERO, SIZES_TIMEOUT);
         let usage = RecentResult::new(Duration::ZERO, SIZES_TIMEOUT);
         Self {
             probe,
             limits,
             used_percent: AtomicU8::new(UNMEASURED),
-            account: Account::new(),
+            account: host.disk_account(),
             measured_free: i64::MAX.into(),
             owed_bytes: 0.into(),
             is_at_reserve: false.into(),
+            is_refusing_flushes: false.into(),
             logged_level: DiskLevel::Normal.into(),
             settling: Default::default(),
             settlements: 0.into(),
@@ -218,7 +221,7 @@ impl DiskGuard {
                 self.used_percent.store(percent, Ordering::Relaxed);
                 self.owed_bytes.store(owed, Ordering::Relaxed);
                 if let Some(space) = space.filter(|_| !runtime::planted("only-percentage-counts")) {
-                    self.account.update(measurement, owed, space);
+                    self.account.update(measurement, owed, space.free_bytes, space.size_bytes);
                     let free = i64::try_from(space.free_bytes).unwrap_or(i64::MAX);
                     self.measured_free.store(free, Ordering::Relaxed);
                 }
@@ -235,6 +238,9 @@ impl DiskGuard {
         // What is owed is an overestimate, so it holds up writes but makes no disk full.
         let free = self.free_bytes();
         self.is_at_reserve.store(free < self.account.full_below(), Ordering::Relaxed);
+        let mut failures = host.groups().into_iter().map(|group| group.state().flush_failure());
+        let is_refusing = failures.any(|it| matches!(it, Some(StateError::DiskFull(_))));
+        self.is_refusing_flushes.store(is_refusing, Ordering::Relaxed);
         let (level, percent) = (self.level(), self.used_percent());
         host.set_disk_full(level == DiskLevel::Full);
         host.set_disk_room(free.max(0).cast_unsigned());
@@ -285,6 +291,7 @@ impl DiskGuard {
     pub(crate) fn level(&self) -> DiskLevel {
         match self.used_percent() {
             _ if self.is_at_reserve.load(Ordering::Relaxed) => DiskLevel::Full,
+            _ if self.is_refusing_flushes.load(Ordering::Relaxed) => DiskLevel::Full,
             percent if percent >= self.limits.refuse_percent => DiskLevel::Full,
             percent if percent >= self.limits.warn_percent => DiskLevel::Warning,
             // A small disk reaches its reserve before the percentage.

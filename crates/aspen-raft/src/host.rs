@@ -13,6 +13,7 @@ use aspen_core::request::integrity::Quarantine;
 use aspen_core::{
     GroupId, KeyValueStore, NodeId, PeerHandler, PeerRejection, PeerRequest, Transport, runtime,
 };
+use aspen_storage::state::DiskAccount;
 use aspen_storage::{GroupLog, StateMachine};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -49,6 +50,7 @@ pub struct RaftHost {
     lease_homes: SharedLeaseHomes,
     pub(crate) pacing: SnapshotPacing,
     entry_memory: EntryMemory,
+    disk_account: Arc<DiskAccount>,
     counters: Arc<HostCounters>,
     pub(crate) vitals: Arc<Vitals>,
     pub(crate) saturation: Arc<Saturation>,
@@ -74,6 +76,7 @@ impl RaftHost {
             lease_homes: SharedLeaseHomes::default(),
             pacing: SnapshotPacing::default(),
             entry_memory: EntryMemory::default(),
+            disk_account: Arc::default(),
             counters: Arc::default(),
             groups: RwLock::default(),
             quarantined: RwLock::default(),
@@ -116,6 +119,7 @@ impl RaftHost {
         if self.group(group).is_some() {
             return Err(OpenError::AlreadyOpen(group));
         }
+        state.join_account(&self.disk_account);
         let (transport, options) = (self.transport.clone(), self.options.clone());
         let builder = ReplicaBuilder {
             group,
@@ -226,6 +230,12 @@ impl RaftHost {
     /// Says whether the disk is too full for puts. If so, nodes with room get the leadership.
     pub fn set_disk_full(&self, is_full: bool) {
         self.vitals.is_disk_full.store(is_full, Ordering::Relaxed);
+    }
+
+    /// Returns the account of disk space that the states of all groups share.
+    #[doc(hidden)]
+    pub fn disk_account(&self) -> Arc<DiskAccount> {
+        self.disk_account.clone()
     }
 
     /// Says how much disk space is free. Logs are kept shorter as it runs out.

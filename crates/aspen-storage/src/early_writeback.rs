@@ -64,7 +64,7 @@ pub(crate) fn write_back(file: &File, bytes: Range<u64>) -> io::Result<()> {
         {
             // Some sandboxes lack the call, which says nothing about the disk.
             let error = io::Error::last_os_error();
-            if matches!(error.raw_os_error(), Some(libc::EIO | libc::ENOSPC)) {
+            if matches!(error.raw_os_error(), Some(libc::EIO | libc::ENOSPC | libc::EDQUOT)) {
                 return Err(error);
             }
         }

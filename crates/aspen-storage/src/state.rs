@@ -57,7 +57,7 @@ pub use sqlite::{
     stored_revision,
 };
 #[doc(hidden)]
-pub use sqlite::{clear_passed_damage, index_in_files};
+pub use sqlite::{DiskAccount, DiskCharge, Measurement, clear_passed_damage, index_in_files};
 pub use tables::{Live, Summary, Tables, Version};
 #[doc(hidden)]
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};

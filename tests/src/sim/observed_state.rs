@@ -323,6 +323,14 @@ impl StateMachine for ObservedState {
         self.inner.owed_bytes()
     }
 
+    fn join_account(&self, account: &Arc<aspen_storage::state::DiskAccount>) {
+        self.inner.join_account(account);
+    }
+
+    fn flush_failure(&self) -> Option<StateError> {
+        self.inner.flush_failure()
+    }
+
     async fn settle(&self) {
         self.inner.settle().await;
     }

@@ -4,6 +4,7 @@
 //! deletes are served; with room again, puts succeed without a restart; nothing acknowledged is
 //! lost.
 
+use std::process::Command;
 use std::time::Duration;
 
 use aspen_client::Client;
@@ -15,6 +16,8 @@ use aspen_tests::ProcessCluster;
 use crate::isolation::{SmallDisk, isolated};
 use crate::load::Load;
 use crate::operator::transfer;
+use crate::ports::free_address;
+use crate::shell::{aspen, eventually, output, scrape, with};
 
 /// Long enough for a node to look at its disk many times.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -222,4 +225,42 @@ fn process_puts_are_refused_while_a_majority_is_full() {
         put_until(&client, Result::is_ok).await;
         client.close().await;
     });
+}
+
+/// The file system reports plenty of room in both cases.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[tokio::test(flavor = "multi_thread")]
+async fn process_failing_flushes_are_reported_and_a_quota_is_a_full_disk() {
+    let (files, ops) = (tempfile::tempdir().unwrap(), free_address().to_string());
+    let [library, error_file] = ["library.so", "error"].map(|name| files.path().join(name));
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/disk_full/failing_writes.c");
+    output(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library)).unwrap();
+    let environment = [("LD_PRELOAD", &library), ("WRITE_ERROR_FILE", &error_file)];
+    let flags = ["--ops-listen", &ops, "--disk-check-ms", "100"].map(str::to_owned);
+    let mut cluster = ProcessCluster::new(move |_| flags.to_vec()).with_environment(
+        environment.map(|(name, path)| (name, path.display().to_string())).into(),
+    );
+    cluster.launch(1).await;
+    let client = cluster.client().await;
+    let is_failing = |value| with(&format!("cause=\"flush_failing\"}} {value}"), scrape(&ops)?);
+    let ready = || output(Command::new("curl").args(["-s", &format!("http://{ops}/ready")]));
+    for error in [rustix::io::Errno::IO, rustix::io::Errno::DQUOT] {
+        std::fs::write(&error_file, error.raw_os_error().to_string()).unwrap();
+        put_until(&client, Result::is_ok).await;
+        eventually(|| is_failing(1));
+        let problems = ready().unwrap();
+        assert!(
+            problems.contains("failing") && problems.contains("cannot be flushed"),
+            "{problems}"
+        );
+        let doctor = aspen(&cluster.ticket(), "doctor").output().unwrap();
+        assert!(!doctor.status.success());
+        with("flush_failing", String::from_utf8(doctor.stdout).unwrap()).unwrap();
+        put_until(&client, |put| is_refused(put) == (error == rustix::io::Errno::DQUOT)).await;
+
+        std::fs::remove_file(&error_file).unwrap();
+        eventually(|| is_failing(0));
+        put_until(&client, Result::is_ok).await;
+    }
+    client.close().await;
 }

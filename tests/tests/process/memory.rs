@@ -7,7 +7,7 @@ use aspen_core::{
     Key, KeyRange, KeyValueStore, Leases, Operation, ReadError, ScanRequest, SqlQuery, SqlRequest,
     Transaction, Value, WriteCommand,
 };
-use aspen_tests::{ProcessCluster, skip};
+use aspen_tests::{ProcessCluster, shard_flags, skip};
 use futures_util::future::{join, join_all};
 
 use crate::shell::{aspen, output};
@@ -21,9 +21,13 @@ fn key(number: u64) -> Key {
 
 /// Returns a node and its process id.
 async fn start() -> (ProcessCluster, String) {
-    let budget = (CONTAINER_BYTES / 4).to_string();
+    start_with_shards(1).await
+}
+
+async fn start_with_shards(shards: u16) -> (ProcessCluster, String) {
+    let budget = ["--memory-bytes-max".into(), (CONTAINER_BYTES / 4).to_string()];
     let mut cluster =
-        ProcessCluster::new(move |_| vec!["--memory-bytes-max".into(), budget.clone()]);
+        ProcessCluster::new(move |id| [&budget[..], &shard_flags(id, shards)].concat());
     cluster.launch(1).await;
     let pid = std::fs::read_to_string(cluster.node_directory(1).join("lock")).unwrap();
     (cluster, pid.trim().to_owned())
@@ -107,6 +111,29 @@ async fn process_keys_with_a_ttl_are_refused_when_their_memory_runs_out() {
     client.grant(None, 60_000).await.expect("the old shard's leases do not count");
     client.delete(Key::try_from("000000").unwrap()).await.unwrap();
     client.set(key(0), Value::default()).await.unwrap();
+    client.close().await;
+}
+
+/// The history of the delete holds a copy of every value.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes 800 MB"]
+async fn process_a_range_delete_on_many_shards_stays_within_the_memory() {
+    let (cluster, pid) = start_with_shards(8).await;
+    let client = cluster.client().await;
+    let put = |number: u64| {
+        let key = Key::try_from(format!("job/{number:08}").as_str()).unwrap();
+        Operation::put(key, Value::new(vec![7; 870]).unwrap())
+    };
+    for batch in (0..480).chain(0..480) {
+        let operations = (batch * 1_000..(batch + 1) * 1_000).map(put).collect();
+        client.write(WriteCommand::Batch { operations }).await.unwrap();
+    }
+    client.write(WriteCommand::DeleteRange { range: KeyRange::prefix("job/") }).await.unwrap();
+    // This query flushes every shard.
+    let count = SqlRequest { timeout_ms: 30_000, ..SqlRequest::new("SELECT count(*) FROM kv") };
+    client.sql(count).await.unwrap();
+    require_within_container(&pid);
     client.close().await;
 }
 

@@ -86,6 +86,8 @@ impl Ailment {
     pub const APPLY_STALLED: &str = "apply_stalled";
     /// A read from the disk does not complete.
     pub const READ_STALLED: &str = "read_stalled";
+    /// Flushes or checkpoints of a state end in errors.
+    pub const FLUSH_FAILING: &str = "flush_failing";
     /// Every sync has been slow for some time.
     pub const SLOW_DISK: &str = "slow_disk";
     /// The process has not been getting the CPU in time.

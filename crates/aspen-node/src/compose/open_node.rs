@@ -169,7 +169,7 @@ impl OpenNode {
             directory: Directory::new(entry.nodes).guarded_by(self.incarnation.clone()),
             incarnation: self.incarnation,
             address_changes: Default::default(),
-            guard: Arc::new(DiskGuard::new(self.disk, self.settings.disk)),
+            guard: Arc::new(DiskGuard::new(self.disk, self.settings.disk, &self.running.host)),
             contention: Default::default(),
             watches: Watches::default(),
             zone: self.settings.zone,

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use aspen_core::{WriteError, WriteFailure, runtime};
 use aspen_raft::{Group, RaftHost};
+use aspen_storage::state::DiskCharge;
 use futures_util::future::join_all;
 
-use super::account::DiskCharge;
 use super::cost::{Cost, Effect};
 use super::{DiskGuard, DiskLevel, SHORT_CHECK_INTERVAL};
 
@@ -22,7 +22,7 @@ pub(crate) struct DiskAdmission<'a> {
     guard: &'a DiskGuard,
     host: &'a RaftHost,
     group: &'a Group,
-    charges: Vec<DiskCharge<'a>>,
+    charges: Vec<DiskCharge>,
     has_settled: bool,
 }
 
@@ -50,21 +50,21 @@ impl<'a> DiskAdmission<'a> {
             let bytes_max = account.room().max(account.reserve()).cast_unsigned();
             Box::pin(cost.complete(&**self.group.state(), bytes_max)).await;
         }
-        let mut charge = account.try_charge(&cost);
+        let mut charge = cost.charge(account);
         if charge.is_none() && !std::mem::replace(&mut self.has_settled, true) {
             if cost.effect == Effect::Grows && self.group.metrics().voters.len() > 1 {
                 // The followers owe as much, and settle only at their next check.
                 runtime::sleep(SHORT_CHECK_INTERVAL).await;
             }
             Box::pin(self.guard.settle(self.host)).await;
-            charge = account.try_charge(&cost);
+            charge = cost.charge(account);
         }
         self.charges.push(charge.ok_or_else(|| self.refusal(&cost))?);
         Ok(())
     }
 
     fn refusal(&self, cost: &Cost) -> WriteError {
-        let (room, needed) = (self.guard.account.room(), self.guard.account.needed(cost));
+        let (room, needed) = (self.guard.account.room(), cost.needed(&self.guard.account));
         if room >= needed || self.guard.owed_bytes.load(Relaxed) > needed.abs_diff(room) {
             let detail = "earlier writes may take the disk space that is left".to_owned();
             return WriteError::not_applied(WriteFailure::Overloaded(detail));
@@ -93,11 +93,12 @@ impl DiskGuard {
             return Ok(());
         }
         let (percent, limit) = (self.used_percent(), self.limits.refuse_percent);
-        let reason = match percent >= limit {
-            true => format!("{limit} % is the limit for puts (disk_refuse_percent)"),
-            false => {
-                format!("it keeps {} MiB for deletes and merges", self.account.reserve() >> 20)
-            }
+        let reason = if percent >= limit {
+            format!("{limit} % is the limit for puts (disk_refuse_percent)")
+        } else if self.is_at_reserve.load(Relaxed) {
+            format!("it keeps {} MiB for deletes and merges", self.account.reserve() >> 20)
+        } else {
+            "but flushes find no space; check for a disk quota".to_owned()
         };
         Err(disk_full(format!(
             "the disk of this node is {percent} % full, {reason}; deletes and reads go on"

@@ -1,12 +1,14 @@
 //! Upper estimates of the disk space that writes take before any of it is freed again.
 
+use std::sync::Arc;
+
 use aspen_core::etcd::{EtcdCommand, Keys, Step};
 use aspen_core::{
     Command, DELETE_RANGE_KEYS_MAX, Key, KeyRange, LEASE_KEYS_MAX, LeaseId, Operation, Projection,
     SCAN_RESULTS_MAX, ScanRequest,
 };
 use aspen_storage::StateMachine;
-use aspen_storage::state::StateFormat;
+use aspen_storage::state::{DiskAccount, DiskCharge, StateFormat};
 
 /// A value goes into the log, the write-ahead log and the database. Each may round it up to twice
 /// its size.
@@ -121,6 +123,20 @@ impl Cost {
 
     fn add_key(&mut self, key: &Key) {
         self.bytes += key_cost(key.as_bytes().len() as u64);
+    }
+
+    /// Returns the room that the write needs. A delete may take half of what is above the floor, so
+    /// a large one leaves room for small ones.
+    pub(super) fn needed(&self, account: &DiskAccount) -> i64 {
+        match self.effect {
+            Effect::Negligible => i64::MIN,
+            Effect::Frees => account.floor().saturating_add_unsigned(self.bytes.saturating_mul(2)),
+            Effect::Grows => account.reserve().saturating_add_unsigned(self.bytes),
+        }
+    }
+
+    pub(super) fn charge(&self, account: &Arc<DiskAccount>) -> Option<DiskCharge> {
+        account.try_charge(self.bytes, self.needed(account))
     }
 
     pub(super) fn is_complete(&self) -> bool {

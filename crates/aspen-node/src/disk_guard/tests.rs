@@ -1,9 +1,10 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use aspen_core::{ClientId, Command, Key, Operation, Revision, Transaction, Value};
+use std::sync::Arc;
 
-use super::DiskSpace;
-use super::account::Account;
+use aspen_core::{ClientId, Command, Key, Operation, Revision, Transaction, Value};
+use aspen_storage::state::DiskAccount;
+
 use super::cost::{Cost, Effect};
 #[cfg(not(madsim))]
 use super::{DiskProbe, FileSystemProbe, percent};
@@ -22,9 +23,8 @@ fn cost(success: Vec<Operation>, failure: Vec<Operation>) -> Cost {
     Cost::of(&Command::Transaction(Transaction { success, failure, ..Transaction::default() }))
 }
 
-fn measure(account: &Account, free_mib: u64, owed_mib: u64) {
-    let space = DiskSpace { size_bytes: 512 * MIB, free_bytes: free_mib * MIB };
-    account.update(account.begin(), owed_mib * MIB, space);
+fn measure(account: &DiskAccount, free_mib: u64, owed_mib: u64) {
+    account.update(account.begin(), owed_mib * MIB, free_mib * MIB, 512 * MIB);
 }
 
 #[test]
@@ -41,24 +41,24 @@ fn a_write_grows_unless_it_deletes_and_stores_little() {
 
 #[test]
 fn puts_count_until_the_disk_is_measured_after_their_end() {
-    let (account, put) = (Account::new(), cost(vec![put(1_000_000)], vec![]));
+    let (account, put) = (Arc::new(DiskAccount::default()), cost(vec![put(1_000_000)], vec![]));
     measure(&account, 128 + 20, 0);
-    let charges: Vec<_> = std::iter::from_fn(|| account.try_charge(&put)).collect();
+    let charges: Vec<_> = std::iter::from_fn(|| put.charge(&account)).collect();
     assert_eq!(charges.len(), 3);
     measure(&account, 128 + 20, 0);
     drop(charges);
-    assert!(account.try_charge(&put).is_none());
+    assert!(put.charge(&account).is_none());
     measure(&account, 128 + 20, 16);
-    assert!(account.try_charge(&put).is_none());
+    assert!(put.charge(&account).is_none());
     measure(&account, 128 + 20, 0);
-    assert!(account.try_charge(&put).is_some());
+    assert!(put.charge(&account).is_some());
 }
 
 #[test]
 fn deletes_use_the_reserve_but_leave_a_floor() {
-    let account = Account::new();
+    let account = Arc::new(DiskAccount::default());
     let (small, large) = (cost(vec![delete()], vec![]), cost(vec![delete(); 10_000], vec![]));
-    let fits = |cost: &Cost| account.try_charge(cost).is_some();
+    let fits = |cost: &Cost| cost.charge(&account).is_some();
     measure(&account, 100, 0);
     assert!(!fits(&cost(vec![put(1)], vec![])) && fits(&large));
     measure(&account, 10, 0);
@@ -107,7 +107,6 @@ fn the_file_system_has_sizes_and_takes_a_write() {
 #[cfg(not(madsim))]
 #[tokio::test]
 async fn levels_follow_the_probe_unless_it_fails() {
-    use std::sync::Arc;
     use std::time::Duration;
 
     use aspen_core::{EndpointKey, NodeId};
@@ -127,7 +126,8 @@ async fn levels_follow_the_probe_unless_it_fails() {
     let (node, dial) = (NodeId::new(1), Arc::new(Dial(None.into())));
     let net = crate::start::RestrictedNet::offline(node, EndpointKey::new([1; 32]));
     let host = RaftHost::new(node, net, RaftOptions::default());
-    let guard = DiskGuard::new(dial.clone(), DiskLimits { warn_percent: 80, refuse_percent: 95 });
+    let guard =
+        DiskGuard::new(dial.clone(), DiskLimits { warn_percent: 80, refuse_percent: 95 }, &host);
     let steps = [
         (Some(79), Normal),
         (Some(80), Warning),

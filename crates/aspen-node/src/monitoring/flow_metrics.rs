@@ -4,12 +4,18 @@ use aspen_raft::RaftHost;
 
 use super::Family;
 
-pub(super) fn families(host: &RaftHost) -> [Family; 4] {
+pub(super) fn families(host: &RaftHost) -> [Family; 5] {
     let groups = host.groups();
     let delays = host.host_metrics().write_delays.into_iter();
     let lag = groups.iter().map(|group| group.apply_lag()).max();
     let wal_bytes = groups.iter().map(|group| group.state().write_delays().wal_bytes).max();
+    let backlog = groups.iter().map(|group| group.state().write_delays().merge_backlog_bytes);
     [
+        Family::gauge(
+            "aspen_state_merge_backlog_bytes",
+            "Size of the sorted runs whose merge is due.",
+            backlog.sum::<u64>(),
+        ),
         Family::labelled_seconds(
             "aspen_write_throttle_seconds",
             "How long writes were delayed so that storage or a follower could keep up.",

@@ -13,10 +13,11 @@ use crate::core::is_stall;
 use crate::disk_guard::DiskLevel;
 
 /// All are exported from the start, so that a healthy node reports 0 for each.
-const CAUSES: [&str; 8] = [
+const CAUSES: [&str; 9] = [
     Ailment::LOG_STALLED,
     Ailment::APPLY_STALLED,
     Ailment::READ_STALLED,
+    Ailment::FLUSH_FAILING,
     Ailment::SLOW_DISK,
     Ailment::STARVED,
     Ailment::DISK_FULL,
@@ -120,7 +121,9 @@ impl Report {
                 problems.push(format!("{} does not hear from a majority", metrics.group));
             }
         }
-        if self.disk_level == DiskLevel::Full {
+        // Under a quota, the percentage says nothing, and the failed flush names the cause.
+        let is_explained = self.ailments.iter().any(|it| it.cause == Ailment::FLUSH_FAILING);
+        if self.disk_level == DiskLevel::Full && !is_explained {
             problems.push(format!("the disk is {} % full", self.disk_used_percent));
         }
         problems.extend(self.write_problem.clone());

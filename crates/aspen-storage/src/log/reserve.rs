@@ -39,7 +39,7 @@ impl Reserve {
         if self.held_bytes() < full && free_bytes >= FREE_TIMES_MIN * full {
             match fallocate(&self.file, FallocateFlags::empty(), 0, full) {
                 Ok(()) => self.held_bytes.store(full, Relaxed),
-                Err(rustix::io::Errno::NOSPC) => {}
+                Err(rustix::io::Errno::NOSPC | rustix::io::Errno::DQUOT) => {}
                 Err(_) => self.full_bytes.store(0, Relaxed),
             }
         }

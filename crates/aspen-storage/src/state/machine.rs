@@ -306,6 +306,16 @@ pub trait StateMachine: Send + Sync + 'static {
         0
     }
 
+    /// Makes merges and other upkeep take their disk space from an account that states share.
+    #[doc(hidden)]
+    fn join_account(&self, _account: &std::sync::Arc<super::DiskAccount>) {}
+
+    /// Returns, from memory, why flushes or checkpoints are failing.
+    #[doc(hidden)]
+    fn flush_failure(&self) -> Option<StateError> {
+        None
+    }
+
     /// Writes what is [owed](StateMachine::owed_bytes) to its final place, as far as it can.
     #[doc(hidden)]
     async fn settle(&self) {}

@@ -21,6 +21,7 @@
 //! written again when it is opened (`sync_mark`). A state that finds damage (`checksums`) also
 //! stops, and cannot be opened again until it is rebuilt (`rebuild`).
 
+mod account;
 mod apply;
 mod body;
 mod checksums;
@@ -51,6 +52,7 @@ use aspen_core::{GroupId, Key, KeyValue, ReadReply, Revision, runtime};
 use aspen_sql::local::QueryPermits;
 use tokio::sync::{mpsc, oneshot};
 
+pub use account::{DiskAccount, DiskCharge, Measurement};
 pub use body::format::{Checksums, STATE_FORMAT, StateFormat};
 pub use body::integrity::{check_dir, check_state, clear_passed_damage, is_disputed};
 pub use body::stored_position::{StoredPosition, index_in_files, stored_position, stored_revision};

@@ -15,4 +15,6 @@ pub struct WriteDelays {
     pub compaction: Duration,
     /// The bytes of the write-ahead log that are in use. Its file may be longer.
     pub wal_bytes: u64,
+    /// The bytes of the sorted runs whose merge is due.
+    pub merge_backlog_bytes: u64,
 }

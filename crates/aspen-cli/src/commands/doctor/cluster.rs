@@ -63,6 +63,10 @@ fn sickness((ailment, problem): (&Ailment, String)) -> Finding {
             "check that node's disk and kernel log, and replace the node if the disk stays stuck; \
              a restart does not help",
         ),
+        Ailment::FLUSH_FAILING => (
+            "flush_failing",
+            "check that node's free space, disk quota and kernel log; it retries by itself",
+        ),
         Ailment::SLOW_DISK => {
             ("slow_disk", "check whether the disk is throttled, failing or used by other programs")
         }

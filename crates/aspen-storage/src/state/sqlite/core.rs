@@ -54,6 +54,8 @@ pub(super) struct StateCore {
     pub(super) throttle: Mutex<Throttle>,
     pub(super) size: Mutex<StateSize>,
     pub(super) space: SpaceSample,
+    /// No other lock is taken under this one.
+    pub(super) failures: Mutex<FlushFailures>,
     pub(super) upkeep: UpkeepRecord,
     /// No other lock is taken under this one.
     pub(super) pending_digest: Mutex<Option<PendingDigest>>,
@@ -86,6 +88,19 @@ pub(super) struct FlushProgress {
     pub(super) closed: bool,
     /// How many flushes have ended: any change wakes the waiters.
     pub(super) flushes: u64,
+}
+
+/// The errors of the last flush and of the last checkpoint.
+#[derive(Debug, Default)]
+pub(super) struct FlushFailures {
+    pub(super) flush: Option<StateError>,
+    pub(super) checkpoint: Option<StateError>,
+}
+
+impl FlushFailures {
+    pub(super) fn any(&self) -> Option<&StateError> {
+        self.flush.as_ref().or(self.checkpoint.as_ref())
+    }
 }
 
 /// One generation of the body.

@@ -22,7 +22,8 @@ pub(super) struct DatabaseLock(File);
 impl DatabaseLock {
     pub(super) fn acquire(path: &Path) -> Result<Self, StateError> {
         reserve_standard_streams();
-        let file = File::options().write(true).open(path).map_err(|error| from_io(path, &error))?;
+        let file = File::options().read(true).write(true).open(path);
+        let file = file.map_err(|error| from_io(path, &error))?;
         let mut tries = LOCK_TRIES;
         while let Err(error) = lock_pending_byte(&file, libc::F_WRLCK as c_short) {
             if error.kind() != ErrorKind::WouldBlock {
@@ -41,6 +42,10 @@ impl DatabaseLock {
             pause();
         }
         Ok(Self(file))
+    }
+
+    pub(super) fn file(&self) -> &File {
+        &self.0
     }
 }
 

@@ -6,6 +6,7 @@ mod maintenance;
 mod merges;
 mod sizing;
 pub(crate) mod space;
+pub(crate) mod stuck_checkpoint;
 pub(crate) mod throttle;
 pub(crate) mod timer;
 pub(crate) mod write;

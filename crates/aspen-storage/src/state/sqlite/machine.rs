@@ -1,6 +1,7 @@
 //! The [`StateMachine`] interface of the SQLite state machine.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use aspen_core::access::{KeySet, LeaseOwner};
@@ -20,8 +21,8 @@ use super::flush::throttle;
 use super::read::pool::ReadJob;
 use super::read::reader::is_put_off;
 use super::{
-    Checksums, DigestScan, SqliteStateMachine, StateFormat, apply, body, broken_task, snapshot,
-    stopped,
+    Checksums, DigestScan, DiskAccount, SqliteStateMachine, StateFormat, apply, body, broken_task,
+    snapshot, stopped,
 };
 use crate::state::{
     AppliedState, Changes, ChangesRequest, CopyId, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
@@ -257,6 +258,14 @@ impl StateMachine for SqliteStateMachine {
 
     fn owed_bytes(&self) -> u64 {
         self.core.owed_bytes()
+    }
+
+    fn join_account(&self, account: &Arc<DiskAccount>) {
+        self.core.join_account(account);
+    }
+
+    fn flush_failure(&self) -> Option<StateError> {
+        self.core.failures.lock().any().cloned()
     }
 
     async fn settle(&self) {

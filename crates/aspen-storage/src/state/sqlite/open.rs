@@ -25,7 +25,7 @@ use super::flush::checkpoint::is_wal_long;
 use super::flush::flusher::Flusher;
 use super::flush::space::SpaceSample;
 use super::flush::throttle::Throttle;
-use super::flush::timer;
+use super::flush::{stuck_checkpoint, timer};
 use super::head::layers::Head;
 use super::read::disk_waits::DiskWaits;
 use super::read::pool::ReadPool;
@@ -65,6 +65,7 @@ pub(super) fn open(
     let path = files.database(generation);
     let database_lock = DatabaseLock::acquire(&path)?;
     let (writer, registers, format) = open_database(&path, group, &options)?;
+    stuck_checkpoint::finish(&writer, &path, database_lock.file(), || files.free_bytes())?;
     let reader = schema::open(&path, Role::Reader, &options)?;
     files.held.hold_database(&path, database_lock)?;
     let group_state = group_state(&writer, &registers)?;
@@ -84,6 +85,7 @@ pub(super) fn open(
         is_copy: AtomicBool::new(files.is_copy()),
         is_disputed: AtomicBool::new(files.is_disputed()),
         space: SpaceSample::new(files.free_bytes()),
+        failures: Mutex::default(),
         upkeep: files.read_upkeep(),
         files,
         head: RwLock::new(head),
@@ -110,6 +112,7 @@ pub(super) fn open(
         flush_queue: OnceLock::new(),
         damage: OnceLock::new(),
     });
+    core.join_account(&Arc::default());
     core.sample_space();
     start(core, writer)
 }

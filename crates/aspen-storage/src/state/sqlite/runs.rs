@@ -8,7 +8,8 @@
 //!   so form a *partition*, which ends with an index of them and a Bloom filter (`index`).
 //! * A *segment* is a range of keys with a stack of runs, in which newer records shadow older ones.
 //!   Its oldest run is its *base*. A batch adds a run to each segment that it touches (`writer`).
-//! * The *manifest* lists the segments. A merge replaces runs within it (`policy`, `merge`).
+//! * The *manifest* lists the segments. A merge replaces runs within it (`policy`, `merge`),
+//!   or only their first keys if the disk has no room for more (`cut`).
 //!
 //! Everything happens in the caller's transactions, so SQLite provides atomicity and isolation. Ids
 //! are never reused, not even after a rollback, so nothing that is cached can become outdated.
@@ -19,7 +20,9 @@
 mod block;
 mod cache;
 mod cursor;
+mod cut;
 mod encoding;
+mod garbage;
 mod index;
 mod kept;
 mod manifest;
@@ -75,11 +78,16 @@ impl BlockId {
     }
 }
 
+/// Returns a sequence number before which a record's key did not exist, or 0. Every older record of
+/// the key must be as young.
+pub(crate) type AbsentBefore = fn(Record<'_>) -> u64;
+
 /// What the connections to one database share. One of them writes.
 pub(crate) struct Runs {
     cache: PartCache,
     manifests: Mutex<VecDeque<Arc<Manifest>>>,
     next_id: AtomicI64,
+    absent_before: AbsentBefore,
 }
 
 impl Runs {
@@ -87,9 +95,9 @@ impl Runs {
         connection.execute_batch(SCHEMA)
     }
 
-    pub(crate) fn new(cache_bytes: usize) -> Arc<Self> {
+    pub(crate) fn new(cache_bytes: usize, absent_before: AbsentBefore) -> Arc<Self> {
         let cache = PartCache::new(cache_bytes);
-        Arc::new(Self { cache, manifests: Mutex::default(), next_id: 0.into() })
+        Arc::new(Self { cache, manifests: Mutex::default(), next_id: 0.into(), absent_before })
     }
 
     pub(crate) fn cached_bytes(&self) -> usize {

@@ -36,6 +36,19 @@ pub(crate) trait KeyReader {
         visit: &mut VisitStored<'_>,
     ) -> Result<(), StateError>;
 
+    /// Like [`KeyReader::scan`], for a reader of an earlier revision. Keys that did not exist then
+    /// may be left out or have an older version, and later versions may lack their contents.
+    fn scan_for(
+        &self,
+        _at: Revision,
+        range: &KeyRange,
+        order: ScanOrder,
+        with_values: bool,
+        visit: &mut VisitStored<'_>,
+    ) -> Result<(), StateError> {
+        self.scan(range, order, with_values, visit)
+    }
+
     /// Reads a value that an undo row refers to.
     fn value(&self, place: ValuePlace) -> Result<Bytes, StateError>;
 }
@@ -69,7 +82,9 @@ impl KeyLayout {
     pub(crate) fn new(format: StateFormat) -> Self {
         match format {
             StateFormat::Plain | StateFormat::Checksummed => Self::Table,
-            StateFormat::SortedRuns => Self::Runs(Runs::new(PASS_CACHE_BYTES)),
+            StateFormat::SortedRuns => {
+                Self::Runs(Runs::new(PASS_CACHE_BYTES, in_runs::absent_before))
+            }
         }
     }
 

@@ -7,8 +7,8 @@
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::path::Path;
-use std::ptr;
 use std::sync::OnceLock;
+use std::{io, ptr};
 
 use aspen_core::runtime;
 use rusqlite::ffi::{self, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
@@ -48,11 +48,23 @@ struct Checksummed {
 
 /// Opens a database, with or without checksums.
 pub(crate) fn connect(path: &Path, flags: OpenFlags) -> Result<Connection, StateError> {
+    require_version(rusqlite::version_number(), rusqlite::version())?;
     if PARENT.get_or_init(register).is_none() {
         return Err(StateError::Io("sqlite: cannot register the VFS".to_owned()));
     }
     let flags = flags | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     Connection::open_with_flags_and_vfs(path, flags, NAME).map_err(from_sql)
+}
+
+/// Before 3.51, `wal_checkpoint(NOOP)` is a real checkpoint, which would run without a seal.
+fn require_version(number: i32, name: &str) -> Result<(), StateError> {
+    if number >= 3_051_000 {
+        return Ok(());
+    }
+    Err(StateError::Incompatible(format!(
+        "this program links SQLite {name}, but Aspen needs 3.51 or later; link a newer one, or \
+         build without LIBSQLITE3_SYS_USE_PKG_CONFIG to get the bundled one"
+    )))
 }
 
 /// Turns checksums on for an empty database from [`connect`].
@@ -289,6 +301,13 @@ unsafe extern "C" fn write(
     unsafe {
         let Checksummed { parent, id, kind, .. } = *(*file).pMethods.cast::<Checksummed>();
         let Some(write) = (*parent).xWrite else { return ffi::SQLITE_INTERNAL };
+        let write = |file, buffer, len, offset| {
+            let code = write(file, buffer, len, offset);
+            // SQLite itself takes only `ENOSPC` for a full disk.
+            let is_over_quota = code == ffi::SQLITE_IOERR_WRITE
+                && io::Error::last_os_error().kind() == io::ErrorKind::QuotaExceeded;
+            if is_over_quota { ffi::SQLITE_FULL } else { code }
+        };
         match extent(kind, offset as u64, len as usize) {
             Extent::Page => {
                 let mut page = *buffer.cast::<Page>();
@@ -310,4 +329,16 @@ unsafe extern "C" fn characteristics(file: *mut sqlite3_file) -> c_int {
         (*parent).xDeviceCharacteristics.map_or(0, |method| method(file))
     };
     of_parent & !ffi::SQLITE_IOCAP_SUBPAGE_READ | ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sqlite_without_the_noop_checkpoint_is_refused() {
+        let refused = require_version(3_040_001, "3.40.1");
+        assert!(matches!(refused, Err(StateError::Incompatible(why)) if why.contains("3.40.1")));
+        assert!(require_version(3_051_000, "3.51.0").is_ok());
+    }
 }

@@ -5,6 +5,7 @@
 //! old pages from the log with new ones from the database, each with a valid checksum. So [`seal`]
 //! leaves a frame before every checkpoint that proves that all frames before it were synced.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read};
 use std::os::unix::fs::FileExt;
@@ -42,6 +43,21 @@ pub(crate) fn path_of(database: &Path) -> PathBuf {
     let mut path = database.as_os_str().to_owned();
     path.push("-wal");
     path.into()
+}
+
+/// Returns where the frame with this number, counted from 0, starts.
+pub(crate) fn frame_offset(frame: usize) -> u64 {
+    HEADER_BYTES as u64 + frame as u64 * FRAME_BYTES as u64
+}
+
+/// Returns the offset of each page's newest content within the first `frames` of a log.
+pub(crate) fn page_offsets(log: &File, frames: usize) -> io::Result<BTreeMap<u32, u64>> {
+    let (mut offsets, mut number) = (BTreeMap::new(), [0; 4]);
+    for offset in (0..frames).map(frame_offset) {
+        log.read_exact_at(&mut number, offset)?;
+        offsets.insert(word(&number, 0), offset + FRAME_HEADER_BYTES as u64);
+    }
+    Ok(offsets)
 }
 
 /// Syncs the log with one commit, and appends the seal with a second.
@@ -106,7 +122,7 @@ fn first_damage(path: &Path, id: DatabaseId) -> io::Result<Option<u64>> {
         return Ok(Some(0));
     }
     let mut first_invalid = None;
-    for offset in (0..frames).map(|number| HEADER_BYTES as u64 + number * FRAME_BYTES as u64) {
+    for offset in (0..frames as usize).map(frame_offset) {
         file.read_exact(&mut frame)?;
         file.read_exact(&mut page)?;
         let is_intact = frame[8..16] == header[16..24]
@@ -128,7 +144,7 @@ fn is_seal(frame: &[u8; FRAME_HEADER_BYTES], page: &Page) -> bool {
     number == 1 && commits && word(page, USER_VERSION_OFFSET) == SEALED
 }
 
-fn word(bytes: &[u8], offset: usize) -> u32 {
+pub(crate) fn word(bytes: &[u8], offset: usize) -> u32 {
     bytes[offset..].first_chunk().map_or(0, |word| u32::from_be_bytes(*word))
 }
 

@@ -26,18 +26,28 @@ struct Expired {
     is_pinned: bool,
 }
 
-/// Removes the next chunk; returns whether there may be more.
+/// Removes the next chunk; returns whether there may be more that can be removed now. `admit` gets
+/// the number of values that would be copied for pins, and returns how many have room.
 pub(crate) fn compact_chunk(
     connection: &Connection,
     keys: &KeyLayout,
     horizon: Revision,
     pins: &PinTable,
+    admit: impl FnOnce(usize) -> usize,
 ) -> Result<bool, StateError> {
-    let expired = expired(connection, horizon, pins)?;
+    let mut expired = expired(connection, horizon, pins)?;
+    let bytes: usize = expired.iter().map(|row| row.large_bytes).sum();
+    let mut has_more = expired.len() == CHUNK_ROWS as usize || bytes >= CHUNK_BYTES;
+    let copied: Vec<_> = (0..expired.len()).filter(|row| expired[*row].is_pinned).collect();
+    if !copied.is_empty()
+        && let Some(refused) = copied.get(admit(copied.len()))
+    {
+        expired.truncate(*refused);
+        has_more = true;
+    }
     let Some(last) = expired.last() else { return Ok(false) };
     unsynced(connection, || remove(connection, keys, &expired, last))?;
-    let bytes: usize = expired.iter().map(|row| row.large_bytes).sum();
-    Ok(expired.len() == CHUNK_ROWS as usize || bytes >= CHUNK_BYTES)
+    Ok(has_more)
 }
 
 /// Returns the revision up to which history is removed. It lags behind the horizon, and until then

@@ -16,28 +16,40 @@ const CHUNK_PAGES: u32 = if cfg!(any(test, madsim)) { 16 } else { 1_024 };
 /// pages spare moving pages and growing the file again; fewer leave more of the disk to others.
 const FREE_PAGES_SHARE: u32 = 8;
 
-/// Frees the next chunk if too many pages, or more than `unused_bytes_max`, are free. Returns the
-/// number of pages that it has freed. The file is shorter after the next checkpoint.
-pub(crate) fn vacuum_chunk(
+/// A page that moves changes the one that points to it, too.
+const MOVE_BYTES: u64 = 2 * wal::FRAME_BYTES as u64;
+
+/// What a whole chunk may add to the write-ahead log.
+pub(crate) const VACUUM_CHUNK_BYTES: u64 = CHUNK_PAGES as u64 * MOVE_BYTES;
+
+/// Pages that are freed even without room, because the write-ahead log's file may have some.
+const CHUNK_PAGES_MIN: u64 = 4;
+
+/// Returns whether too many pages, or more than `unused_bytes_max`, are free.
+pub(crate) fn is_vacuum_due(
     connection: &Connection,
     unused_bytes_max: u64,
-) -> Result<usize, StateError> {
-    let pages = |what| count(connection, what);
-    let free = pages("freelist_count")?;
-    let is_within_share = free <= pages("page_count")? / FREE_PAGES_SHARE + CHUNK_PAGES;
-    if is_within_share && u64::from(free) * PAGE_BYTES as u64 <= unused_bytes_max {
-        return Ok(0);
-    }
+) -> Result<bool, StateError> {
+    let (free, all) = (count(connection, "freelist_count")?, count(connection, "page_count")?);
+    Ok(free > all / FREE_PAGES_SHARE + CHUNK_PAGES
+        || u64::from(free) * PAGE_BYTES as u64 > unused_bytes_max)
+}
+
+/// Frees as many pages as `room_bytes` allow, and returns their number. The file is shorter after
+/// the next checkpoint.
+pub(crate) fn vacuum_chunk(connection: &Connection, room_bytes: u64) -> Result<usize, StateError> {
+    let free = count(connection, "freelist_count")?;
+    let pages = (room_bytes / MOVE_BYTES).max(CHUNK_PAGES_MIN);
     unsynced(connection, || {
         wal::unseal(connection)?;
-        let sql = format!("PRAGMA incremental_vacuum({CHUNK_PAGES})");
-        let mut vacuum = connection.prepare_cached(&sql).map_err(from_sql)?;
+        let sql = format!("PRAGMA incremental_vacuum({pages})");
+        let mut vacuum = connection.prepare(&sql).map_err(from_sql)?;
         let mut rows = vacuum.query([]).map_err(from_sql)?;
         // Each step frees a page.
         while rows.next().map_err(from_sql)?.is_some() {}
         Ok(())
     })?;
-    Ok(free.saturating_sub(pages("freelist_count")?) as usize)
+    Ok(free.saturating_sub(count(connection, "freelist_count")?) as usize)
 }
 
 pub(crate) fn size_of_body(connection: &Connection) -> Result<StateSize, StateError> {

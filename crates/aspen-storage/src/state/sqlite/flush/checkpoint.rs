@@ -1,11 +1,13 @@
 //! Checkpoints: copying SQLite's write-ahead log (WAL) into the database file.
 
+use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
 use rusqlite::Connection;
 
 use crate::state::StateError;
+use crate::state::error::from_io;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::schema::{BUSY_WAIT, WAL_BYTES_KEPT};
 use crate::state::sqlite::body::sql::from_sql;
@@ -71,6 +73,15 @@ pub(crate) fn checkpoint(writer: &Connection, waits: bool) -> Result<bool, State
 pub(crate) fn is_wal_long(database: &Path) -> bool {
     let file = std::fs::metadata(wal::path_of(database));
     file.is_ok_and(|file| file.len() > (QUIET_WAL_PAGES * PAGE_BYTES) as u64)
+}
+
+/// Cuts off the part of the write-ahead log's file that is not in use, such as what a failed
+/// transaction has left.
+pub(super) fn trim_wal(writer: &Connection, database: &Path) -> Result<(), StateError> {
+    let (path, bytes) = (wal::path_of(database), wal::frame_offset(wal_pages(writer)?));
+    let trim =
+        |file: File| if file.metadata()?.len() > bytes { file.set_len(bytes) } else { Ok(()) };
+    File::options().write(true).open(&path).and_then(trim).map_err(|error| from_io(&path, &error))
 }
 
 /// Restarts the write-ahead log after a complete checkpoint, with a commit. If it `shrinks`, the

@@ -11,10 +11,12 @@ use tokio::sync::oneshot;
 use super::checkpoint::{QUIET_FLUSH_PAGES, checkpoint, wal_pages};
 use super::maintenance::{Maintenance, Traffic, chunks_owed};
 use super::sizing::{next_weight_max, weight};
+use super::space::{COPY_BYTES, STEP_BYTES_MIN};
 use super::throttle::Activity;
 use super::write::{OldValues, write_frozen};
 use super::writeback::Writeback;
 use crate::state::fault_point::FaultPoint;
+use crate::state::sqlite::account::Purpose;
 use crate::state::sqlite::body::format::StateFormat;
 use crate::state::sqlite::body::schema::keep_log_on_close;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
@@ -102,7 +104,7 @@ impl Flusher {
             self.failed(core, "state maintenance failed", &error);
             true
         });
-        if has_more {
+        if has_more || core.failures.lock().any().is_some() {
             // A group without writes has no further flush after which maintenance would continue.
             core.progress.send_modify(|progress| progress.dirty = true);
         }
@@ -173,6 +175,7 @@ impl Flusher {
         if let Err(error) = &result {
             self.failed(core, "flush failed", error);
         }
+        core.failures.lock().flush = result.as_ref().err().cloned();
         core.announce(result.is_err());
     }
 
@@ -254,9 +257,13 @@ impl Flusher {
         let (writer, before) = (maintenance.writer, wal_pages(maintenance.writer)?);
         // Warm versions are those of the body until the layer has reached it.
         let known = |key: &Key| core.head.read().warm.get(key).cloned();
-        let may_copy = core.space.may_copy(frozen.layer.keys.len());
+        let copies = frozen.layer.keys.len() as u64 * COPY_BYTES;
+        let is_few = copies <= 2 * STEP_BYTES_MIN;
+        let charge = if is_few { None } else { core.claim(Purpose::History, copies..=copies) };
+        let may_copy = is_few || charge.is_some();
         let old = if may_copy { OldValues::Copy(&known) } else { OldValues::LeaveInPlace };
-        let write = || write_frozen(writer, &maintenance.keys, frozen, old);
+        let undo_bytes_max = core.limits.lock().undo_bytes();
+        let write = || write_frozen(writer, &maintenance.keys, frozen, old, undo_bytes_max);
         match &self.writeback {
             Some(writeback) => writeback.commit(writer, frozen.layer.bytes(), write)?,
             None => write()?,

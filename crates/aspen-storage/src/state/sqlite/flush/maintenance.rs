@@ -1,22 +1,28 @@
 //! The flush thread's work between flushes: compaction, merges, the vacuum and checkpoints.
 
+use aspen_core::Revision;
 use rusqlite::Connection;
 
 use super::checkpoint::{
-    HELD_WAL_BYTES_MIN, checkpoint, is_checkpoint_due, is_wal_long, restart_wal, wal_pages,
+    HELD_WAL_BYTES_MIN, checkpoint, is_checkpoint_due, is_wal_long, restart_wal, trim_wal,
+    wal_pages,
 };
+use super::space::COPY_BYTES;
 use super::throttle::Activity;
 use super::writeback::Writeback;
-use crate::state::StateError;
+use crate::state::sqlite::account::{DiskCharge, Purpose};
 use crate::state::sqlite::body::ended_leases;
 use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::checksums::wal::FRAME_BYTES;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
 use crate::state::sqlite::compaction::history::{CHUNK_BYTES, CHUNK_ROWS, compact_chunk};
-use crate::state::sqlite::compaction::vacuum::{size_of_body, vacuum_chunk};
+use crate::state::sqlite::compaction::vacuum::{
+    VACUUM_CHUNK_BYTES, is_vacuum_due, size_of_body, vacuum_chunk,
+};
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::head::layers::Layer;
+use crate::state::{PinTable, StateError};
 
 /// How many more chunks of each kind follow a flush while no other flush waits.
 const SPARE_CHUNKS_MAX: usize = 64;
@@ -65,12 +71,11 @@ impl<'a> Maintenance<'a> {
             return Ok(true);
         }
         let Registers { horizon, pins, .. } = Registers::load(writer)?;
-        let has_more = self
-            .in_chunks(owed, || compact_chunk(writer, &self.keys, horizon, &pins))?
+        let has_more = self.in_chunks(owed, || self.compact(horizon, &pins))?
             | self.in_chunks(owed, || ended_leases::compact_chunk(writer, horizon, &pins))?
             | self.in_chunks(owed, || pin_cleanup.chunk(writer, &pins))?
             | self.maintain_runs(horizon, owed, traffic)?
-            | self.in_chunks(0, || Ok(vacuum_chunk(writer, core.space.unused_bytes_max())? > 0))?;
+            | self.in_chunks(0, || self.vacuum())?;
         let size = size_of_body(writer)?;
         *core.size.lock() = size;
         let database = core.body().path;
@@ -84,6 +89,26 @@ impl<'a> Maintenance<'a> {
         Ok(has_more || is_long || is_oversized)
     }
 
+    fn compact(&self, horizon: Revision, pins: &PinTable) -> Result<bool, StateError> {
+        let mut charge = None;
+        let has_more = compact_chunk(self.writer, &self.keys, horizon, pins, |copies| {
+            charge = self.core.claim(Purpose::History, 0..=copies as u64 * COPY_BYTES);
+            charge.as_ref().map_or(0, |charge| charge.bytes() / COPY_BYTES) as usize
+        })?;
+        charge.inspect(|_| self.core.sample_space());
+        Ok(has_more)
+    }
+
+    fn vacuum(&self) -> Result<bool, StateError> {
+        if !is_vacuum_due(self.writer, self.core.space.unused_bytes_max())? {
+            return Ok(false);
+        }
+        let charge = self.core.claim(Purpose::Freeing, 0..=VACUUM_CHUNK_BYTES);
+        let freed = vacuum_chunk(self.writer, charge.as_ref().map_or(0, DiskCharge::bytes))?;
+        self.core.sample_space();
+        Ok(freed > 0)
+    }
+
     /// The second half of a log that a reader holds is left to writers. So is a disk with little
     /// room, because maintenance frees nothing until the next checkpoint.
     pub(super) fn has_room(&self) -> Result<bool, StateError> {
@@ -95,7 +120,7 @@ impl<'a> Maintenance<'a> {
     /// Runs a checkpoint if one is due.
     pub(super) fn keep_wal_short(&self) -> Result<(), StateError> {
         self.core.sample_space();
-        if self.core.space.is_wal_too_long() {
+        if self.core.space.is_wal_too_long() || self.core.failures.lock().checkpoint.is_some() {
             return self.restart_wal(true);
         }
         let pages = wal_pages(self.writer)?;
@@ -110,10 +135,13 @@ impl<'a> Maintenance<'a> {
     pub(super) fn restart_wal(&self, shrinks: bool) -> Result<(), StateError> {
         self.core.throttle.lock().note_checkpoint();
         let copy = || checkpoint(self.writer, !self.core.has_long_reader());
-        let is_copied = match self.writeback.map_or_else(copy, |writeback| writeback.spread(copy)) {
-            // Flushes and compaction may still fit into the log's file, and make room.
+        let copied = self.writeback.map_or_else(copy, |writeback| writeback.spread(copy));
+        self.core.failures.lock().checkpoint = copied.as_ref().err().cloned();
+        let is_copied = match copied {
+            // Flushes and compaction may still fit, and make room.
             Err(error @ StateError::DiskFull(_)) => {
                 tracing::warn!(%error, group = %self.core.group, "checkpoint failed; will retry");
+                trim_wal(self.writer, &self.core.body().path)?;
                 false
             }
             result => result?,

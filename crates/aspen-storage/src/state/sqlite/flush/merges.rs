@@ -1,15 +1,18 @@
 //! The flush thread's merges of sorted runs.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use aspen_core::Revision;
 
 use super::maintenance::{Maintenance, Traffic};
+use super::space::STEP_BYTES_MIN;
 use super::throttle::Activity;
 use super::write::in_transaction;
 use super::writeback::LARGE_TRANSACTION_BYTES;
 use crate::state::StateError;
 use crate::state::fault_point::FaultPoint;
+use crate::state::sqlite::account::Purpose;
 use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::compaction::history::{compacted_through, unsynced};
 use crate::state::sqlite::runs::{ExpiredThrough, Merge, RunReader, Runs, Urgency};
@@ -35,14 +38,14 @@ impl Maintenance<'_> {
             if has_work { unsynced(self.writer, release).map(|()| true) } else { Ok(false) }
         })?;
         match self.merge_all(runs, traffic, expired) {
-            // The vacuum and the checkpoint may still make room.
+            // The failed merge has left its pages in the write-ahead log.
             Err(error @ StateError::DiskFull(_)) => {
                 tracing::warn!(%error, group = %self.core.group, "merge failed; will retry");
+                self.restart_wal(true)?;
             }
             result => result?,
         }
-        let left = self.reader(runs)?.next_merge(Urgency::Idle, expired, u64::MAX);
-        Ok(has_more || left.map_err(from_sql)?.is_some())
+        Ok(has_more || !self.due_merges(runs, Urgency::Idle, expired)?.is_empty())
     }
 
     /// Other jobs wait for one merge, so that merges progress under any load, and for overdue ones.
@@ -53,39 +56,83 @@ impl Maintenance<'_> {
         expired: ExpiredThrough,
     ) -> Result<(), StateError> {
         let mut bytes = 0;
-        while self.has_room()? {
+        loop {
+            let backlog = Merge::total_bytes(&self.due_merges(runs, Urgency::Due, expired)?);
+            self.core.throttle.lock().delays.merge_backlog_bytes = backlog;
+            if !self.has_room()? {
+                return Ok(());
+            }
             let is_awaited = || traffic == Traffic::Closing || self.core.has_flush_jobs();
             let urgency = match traffic {
                 _ if bytes >= STEP_BYTES || (bytes > 0 && is_awaited()) => Urgency::Overdue,
                 Traffic::Quiet => Urgency::Idle,
                 Traffic::Busy | Traffic::Closing => Urgency::Due,
             };
-            // A merge is written to the write-ahead log, and then to the database.
-            let room_bytes = self.core.space.free_bytes() / 2;
-            let merge = self.reader(runs)?.next_merge(urgency, expired, room_bytes);
-            let Some(merge) = merge.map_err(from_sql)? else { break };
-            self.merge(runs, &merge)?;
-            bytes += merge.input_bytes();
+            let due = self.due_merges(runs, urgency, expired)?;
+            let Some(merged) = self.merge_first(runs, &due)? else { return Ok(()) };
+            bytes += merged.input_bytes();
         }
-        Ok(())
     }
 
-    fn merge(&self, runs: &Arc<Runs>, merge: &Merge) -> Result<(), StateError> {
+    fn due_merges(
+        &self,
+        runs: &Arc<Runs>,
+        urgency: Urgency,
+        expired: ExpiredThrough,
+    ) -> Result<Vec<Merge>, StateError> {
+        self.reader(runs)?.due_merges(urgency, expired).map_err(from_sql)
+    }
+
+    /// Runs the first merge that the disk has room for, at least in part, and returns it.
+    fn merge_first<'m>(
+        &self,
+        runs: &Arc<Runs>,
+        due: &'m [Merge],
+    ) -> Result<Option<&'m Merge>, StateError> {
+        let bytes_max = &self.core.space.merge_bytes_max;
+        for merge in due {
+            // The output is written to the write-ahead log, and then to the database. Deleting the
+            // input changes the pages that point to it.
+            let overhead = merge.input_bytes() / 64 + STEP_BYTES_MIN;
+            let [least, most] = merge.room_bytes().map(|output| overhead + 2 * output);
+            let purpose = if merge.is_kept { Purpose::KeptMerge } else { Purpose::Freeing };
+            let wanted = least..=most.min(bytes_max.load(Relaxed)).max(least);
+            let Some(charge) = self.core.claim(purpose, wanted) else { continue };
+            let merged = self.merge(runs, merge, (charge.bytes() - overhead) / 2);
+            self.core.sample_space();
+            match merged {
+                Err(StateError::DiskFull(_)) => bytes_max.store(charge.bytes() / 2, Relaxed),
+                _ => bytes_max.store(bytes_max.load(Relaxed).saturating_mul(5) / 4, Relaxed),
+            }
+            if merged? {
+                return Ok(Some(merge));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns `false`, and changes nothing, if no part of the output fits into `room_bytes`.
+    fn merge(&self, runs: &Arc<Runs>, merge: &Merge, room_bytes: u64) -> Result<bool, StateError> {
         self.core.throttle.lock().activity = Activity::Compaction;
+        let mut fits = true;
         let run = || {
-            merge.run(&self.reader(runs)?).map_err(from_sql)?;
+            fits = merge.run(&self.reader(runs)?, room_bytes).map_err(from_sql)?;
             FaultPoint::MergeWritten.reach();
-            Ok(())
+            fits.then_some(())
+                .ok_or_else(|| StateError::DiskFull("a merge is too large".to_owned()))
         };
         let bytes = merge.input_bytes() as usize;
-        match self.writeback.filter(|_| bytes >= LARGE_TRANSACTION_BYTES) {
+        let committed = match self.writeback.filter(|_| bytes >= LARGE_TRANSACTION_BYTES) {
             Some(writeback) => {
-                writeback.commit(self.writer, bytes, || in_transaction(self.writer, run))?
+                writeback.commit(self.writer, bytes, || in_transaction(self.writer, run))
             }
-            None => unsynced(self.writer, run)?,
+            None => unsynced(self.writer, run),
+        };
+        if fits {
+            committed?;
+            FaultPoint::MergeCommitted.reach();
         }
-        FaultPoint::MergeCommitted.reach();
-        Ok(())
+        Ok(fits)
     }
 
     /// No other connection writes, so this one needs no transaction to see a fixed state.

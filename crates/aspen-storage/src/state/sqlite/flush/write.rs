@@ -5,7 +5,7 @@ use rusqlite::Connection;
 
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::ended_leases;
-use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
+use crate::state::sqlite::body::key_state::{Content, RowWriter, StoredVersion};
 use crate::state::sqlite::body::keys::{KeyLayout, KeyWriter};
 use crate::state::sqlite::body::lease_rows::store_leases;
 use crate::state::sqlite::body::part_rows::store_parts;
@@ -14,10 +14,6 @@ use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::body::transaction_rows::store_transactions;
 use crate::state::sqlite::head::layers::{Chain, FrozenLayer};
 use crate::state::{StateError, Version};
-
-/// How many undo rows wait in memory with their values: more than a layer of the default size has,
-/// unless it holds a large delete.
-const UNDO_ROWS_MAX: usize = 128 * 1024;
 
 /// Returns a key's newest version in the body if it is in memory, to spare the lookup.
 pub(crate) type Known<'a> = dyn Fn(&Key) -> Option<Version> + 'a;
@@ -33,18 +29,19 @@ pub(crate) enum OldValues<'a> {
 
 /// Writes a layer, its registers and sessions in one transaction. A failure leaves the body as it
 /// was; a layer that is there already is skipped: written twice, its undo history would lead back
-/// to itself.
+/// to itself. At most `undo_bytes_max` of undo rows wait in memory to be sorted.
 pub(crate) fn write_frozen(
     connection: &Connection,
     keys: &KeyLayout,
     frozen: &FrozenLayer,
     old: OldValues<'_>,
+    undo_bytes_max: usize,
 ) -> Result<(), StateError> {
     in_transaction(connection, || {
         if Registers::load(connection)?.applied == frozen.registers.applied {
             return Ok(());
         }
-        write_layer(connection, keys, frozen, old)?;
+        write_layer(connection, keys, frozen, old, undo_bytes_max)?;
         store_sessions(connection, &frozen.sessions)?;
         store_leases(connection, &frozen.leases)?;
         ended_leases::store(connection, &frozen.ended, frozen.registers.revision)?;
@@ -87,6 +84,7 @@ fn write_layer(
     keys: &KeyLayout,
     frozen: &FrozenLayer,
     old: OldValues<'_>,
+    undo_bytes_max: usize,
 ) -> Result<(), StateError> {
     let Registers { revision, horizon, pins, .. } = &frozen.registers;
     let (rows, mut keys) =
@@ -98,12 +96,12 @@ fn write_layer(
             &|_| None
         }
     };
-    let mut writer =
-        LayerWriter { rows, keys, known, floor: pins.floor(*horizon), undo: Vec::new() };
+    let floor = pins.floor(*horizon);
+    let mut writer = LayerWriter { rows, keys, known, floor, undo: Vec::new(), undo_bytes: 0 };
     for (key, chain) in &frozen.layer.keys {
         debug_assert!(chain.newest.mod_revision <= *revision);
         writer.key(key, chain)?;
-        if writer.undo.len() >= UNDO_ROWS_MAX {
+        if writer.undo_bytes >= undo_bytes_max {
             writer.undo()?;
         }
     }
@@ -119,6 +117,17 @@ struct Undo<'a> {
     before: Option<StoredVersion>,
 }
 
+impl Undo<'_> {
+    fn bytes(&self) -> usize {
+        match &self.before {
+            Some(StoredVersion { content: Content::Inline(value), .. }) => {
+                size_of::<Self>() + value.len()
+            }
+            _ => size_of::<Self>(),
+        }
+    }
+}
+
 struct LayerWriter<'a> {
     rows: RowWriter<'a>,
     keys: Box<dyn KeyWriter + 'a>,
@@ -127,6 +136,7 @@ struct LayerWriter<'a> {
     /// sorts out what lies between the two.
     floor: Revision,
     undo: Vec<Undo<'a>>,
+    undo_bytes: usize,
 }
 
 impl<'a> LayerWriter<'a> {
@@ -151,7 +161,9 @@ impl<'a> LayerWriter<'a> {
             let changed = version.mod_revision;
             if changed > self.floor {
                 let (deletes, before) = (version.live.is_none(), before.take());
-                self.undo.push(Undo { revision: changed, key, deletes, before });
+                let undo = Undo { revision: changed, key, deletes, before };
+                self.undo_bytes += undo.bytes();
+                self.undo.push(undo);
             } else if let Some(id) = before.take().and_then(|state| state.large()) {
                 self.rows.remove_large(id)?;
             }
@@ -177,6 +189,7 @@ impl<'a> LayerWriter<'a> {
     fn undo(&mut self) -> Result<(), StateError> {
         // In the order of revisions the rows append to the tree instead of scattering over it.
         self.undo.sort_unstable_by(|a, b| (a.revision, a.key).cmp(&(b.revision, b.key)));
+        self.undo_bytes = 0;
         for undo in self.undo.drain(..) {
             let key = undo.key.as_bytes();
             self.rows.undo(undo.revision, key, undo.deletes, undo.before.as_ref())?;

@@ -49,12 +49,21 @@ impl MemoryLimits {
     }
 
     /// The runs may cache most of what two full layers leave. The rest covers the allocator's
-    /// rounding and free pages, which are large for entries of many sizes, and merges.
+    /// rounding and free pages, which are large for entries of many sizes, merges and undo rows.
     fn limit_runs(self, keys: &KeyLayout) {
         if let Some(runs) = keys.runs() {
-            let left = self.shared_bytes.saturating_sub(self.head_bytes.saturating_mul(2));
-            runs.set_cache_bytes(left / 4 * 3);
+            runs.set_cache_bytes(self.left_by_layers() / 4 * 3);
         }
+    }
+
+    fn left_by_layers(self) -> usize {
+        self.shared_bytes.saturating_sub(self.head_bytes.saturating_mul(2))
+    }
+
+    /// Returns how many bytes of undo rows a flush may hold.
+    pub(crate) fn undo_bytes(self) -> usize {
+        let share = self.left_by_layers() / if self.is_budgeted { 4 } else { 2 };
+        share.clamp(HEAD_BYTES_MIN / 4, self.head_bytes)
     }
 }
 

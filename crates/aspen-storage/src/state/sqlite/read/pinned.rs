@@ -65,7 +65,7 @@ impl BodyView<'_> {
             None => Ok(true),
         };
         let mut goes_on = true;
-        self.keys.scan(range, order, with_values, &mut |key, newest| {
+        self.keys.scan_for(at, range, order, with_values, &mut |key, newest| {
             let comes_first = |kept: &rusqlite::Result<Vec<u8>>| match (kept, order) {
                 (Ok(kept), ScanOrder::Forward) => &kept[..] <= key,
                 (Ok(kept), ScanOrder::Reverse) => &kept[..] >= key,

@@ -236,7 +236,7 @@ impl<'c> BodyView<'c> {
         if at < self.horizon {
             return self.pinned_range(range, order, at, with_values, visit);
         }
-        self.keys.scan(range, order, with_values, &mut |key, newest| {
+        self.keys.scan_for(at, range, order, with_values, &mut |key, newest| {
             let Some(state) = self.walk_back(key, Some(newest), at)? else { return Ok(true) };
             visit(key, self.version_of(state, with_values)?)
         })

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use super::BlockId;
 use super::encoding::{Decoder, Malformed, put_varint};
+use crate::state::sqlite::checksums::page::PAGE_BYTES;
 
 /// The largest row that SQLite keeps within one page. Only a block with a single record is larger.
 /// Smaller in unit tests and simulated nodes, which write little.
@@ -21,6 +22,11 @@ const VALUES_START: usize = 2;
 pub(crate) const RUN_VALUE_BYTES_MAX: usize = (1 << LENGTH_BITS) - 1;
 
 const _: () = assert!(BLOCK_BYTES < 1 << OFFSET_BITS);
+
+/// Returns at most how much of the database a block takes. No page stays less than half full.
+pub(super) fn space_bytes(block_bytes: u64) -> u64 {
+    (2 * (block_bytes + 16)).min((block_bytes + 48).next_multiple_of(PAGE_BYTES as u64))
+}
 
 /// A key's entry, without its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

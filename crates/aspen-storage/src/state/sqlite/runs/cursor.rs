@@ -26,6 +26,8 @@ pub(crate) struct RunCursor {
     /// Read when a value is wanted, unless the head had to be read.
     data: OnceCell<Bytes>,
     row: usize,
+    /// Partitions whose keys were all absent at this sequence number are passed over.
+    at: u64,
 }
 
 impl RunCursor {
@@ -36,8 +38,10 @@ impl RunCursor {
         run: &Arc<Run>,
         range: &KeyRange,
         order: ScanOrder,
+        at: u64,
     ) -> Result<Option<Box<Self>>> {
-        if run.last_key() < &range.start[..] {
+        let is_absent = run.partitions.iter().all(|partition| partition.absent_before > at);
+        if is_absent || run.last_key() < &range.start[..] {
             return Ok(None);
         }
         let bound = match (order, range.end.as_deref()) {
@@ -50,7 +54,7 @@ impl RunCursor {
         let block = Index::parse(&reader.index(partition)?, partition.blocks)?.block_of(key)?;
         let (head, data) = Default::default();
         let block = partition.first_block.plus(block);
-        let mut cursor = Self { run: run.clone(), partition: place, block, head, data, row: 0 };
+        let mut cursor = Self { run: run.clone(), partition: place, block, head, data, row: 0, at };
         cursor.load(reader)?;
         cursor.row = cursor.head.rank(key);
         if cursor.row == cursor.head.len() {
@@ -83,9 +87,9 @@ impl RunCursor {
         }
         self.block = self.block.plus(1);
         if self.block == self.run.partitions[self.partition].index_block() {
-            self.partition += 1;
-            let Some(next) = self.run.partitions.get(self.partition) else { return Ok(false) };
-            self.block = next.first_block;
+            let later = self.partition + 1..self.run.partitions.len();
+            let Some(next) = self.first_wanted(later) else { return Ok(false) };
+            (self.partition, self.block) = (next, self.run.partitions[next].first_block);
         }
         self.row = 0;
         self.load(reader).map(|()| true)
@@ -94,7 +98,8 @@ impl RunCursor {
     fn step_back(&mut self, reader: &RunReader<'_>) -> Result<bool> {
         if self.row == 0 {
             if self.block == self.run.partitions[self.partition].first_block {
-                let Some(previous) = self.partition.checked_sub(1) else { return Ok(false) };
+                let earlier = (0..self.partition).rev();
+                let Some(previous) = self.first_wanted(earlier) else { return Ok(false) };
                 self.partition = previous;
                 self.block = self.run.partitions[previous].index_block();
             }
@@ -104,6 +109,10 @@ impl RunCursor {
         }
         self.row -= 1;
         Ok(true)
+    }
+
+    fn first_wanted(&self, mut partitions: impl Iterator<Item = usize>) -> Option<usize> {
+        partitions.find(|place| self.run.partitions[*place].absent_before <= self.at)
     }
 
     fn key(&self) -> &[u8] {
@@ -147,15 +156,21 @@ pub(super) struct MergingCursor {
 }
 
 impl MergingCursor {
-    pub(super) fn open(
+    /// Returns a cursor over all records from a key on.
+    pub(super) fn from_key(reader: &RunReader<'_>, runs: &[Arc<Run>], key: Bytes) -> Result<Self> {
+        Self::open(reader, runs, &KeyRange::from_key(key), ScanOrder::Forward, u64::MAX)
+    }
+
+    fn open(
         reader: &RunReader<'_>,
         runs: &[Arc<Run>],
         range: &KeyRange,
         order: ScanOrder,
+        at: u64,
     ) -> Result<Self> {
         let mut merged = Self { cursors: Vec::with_capacity(runs.len()), order };
         for run in runs {
-            if let Some(cursor) = RunCursor::open(reader, run, range, order)? {
+            if let Some(cursor) = RunCursor::open(reader, run, range, order, at)? {
                 merged.cursors.insert(0, cursor);
                 merged.sift(0);
             }
@@ -202,16 +217,28 @@ pub(crate) struct Cursor {
     /// The places of the segments that are still to be opened.
     segments: std::ops::Range<usize>,
     merged: MergingCursor,
+    at: u64,
 }
 
 impl Cursor {
     pub(crate) fn open(reader: &RunReader<'_>, range: KeyRange, order: ScanOrder) -> Result<Self> {
+        Self::open_at(reader, range, order, u64::MAX)
+    }
+
+    /// Keys that were [absent](super::AbsentBefore) at a sequence number may be left out, or come
+    /// with an older record.
+    pub(crate) fn open_at(
+        reader: &RunReader<'_>,
+        range: KeyRange,
+        order: ScanOrder,
+        at: u64,
+    ) -> Result<Self> {
         let manifest = &reader.snapshot.manifest;
         let end = range.end.as_ref().map_or(usize::MAX, |end| manifest.segment_of(end) + 1);
         let end = if range.is_empty() { 0 } else { end.min(manifest.segments.len()) };
         let segments = manifest.segment_of(&range.start)..end;
         let mut cursor =
-            Self { range, segments, merged: MergingCursor { cursors: Vec::new(), order } };
+            Self { range, segments, merged: MergingCursor { cursors: Vec::new(), order }, at };
         cursor.settle(reader)?;
         Ok(cursor)
     }
@@ -236,7 +263,7 @@ impl Cursor {
             };
             let Some(next) = next else { return Ok(()) };
             let runs = &reader.snapshot.manifest.segments[next].runs;
-            self.merged = MergingCursor::open(reader, runs, &self.range, order)?;
+            self.merged = MergingCursor::open(reader, runs, &self.range, order, self.at)?;
         }
         let is_beyond = self.current().is_some_and(|at| match order {
             ScanOrder::Forward => self.range.end.as_deref().is_some_and(|end| at.key() >= end),

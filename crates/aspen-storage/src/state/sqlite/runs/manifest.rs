@@ -1,19 +1,23 @@
 //! The list of segments and their runs, in memory and in the tables `manifest` and `run`.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use rusqlite::{Connection, Result, Row, params};
 
 use super::BlockId;
+use super::block::space_bytes;
 use super::encoding::{Decoder, Malformed, put_varint};
 
 /// Consecutive blocks of a run, followed by their index.
+#[derive(Clone)]
 pub(super) struct Partition {
     pub(super) first_block: BlockId,
     pub(super) blocks: usize,
     pub(super) last_key: Box<[u8]>,
+    /// The lowest [`AbsentBefore`](super::AbsentBefore) of its records. It is not stored.
+    pub(super) absent_before: u64,
 }
 
 impl Partition {
@@ -49,9 +53,15 @@ pub(super) struct Run {
     /// Never empty.
     pub(super) partitions: Vec<Partition>,
     pub(super) size: RunSize,
+    /// See `garbage`.
+    pub(super) shrinkage: OnceLock<i64>,
 }
 
 impl Run {
+    pub(super) fn new(segment: Bytes, partitions: Vec<Partition>, size: RunSize) -> Self {
+        Self { segment, partitions, size, shrinkage: OnceLock::new() }
+    }
+
     /// Of two runs with the same key, the one with the higher id has the newer record.
     pub(super) fn id(&self) -> BlockId {
         self.partitions[0].first_block
@@ -63,6 +73,12 @@ impl Run {
 
     pub(super) fn blocks(&self) -> Range<BlockId> {
         self.id()..self.last_partition().index_block().plus(1)
+    }
+
+    /// Returns about how much of the database it takes.
+    pub(super) fn space_bytes(&self) -> u64 {
+        let blocks = self.blocks().end.0.abs_diff(self.id().0);
+        blocks * space_bytes(self.size.bytes / blocks)
     }
 
     pub(super) fn last_key(&self) -> &[u8] {
@@ -87,10 +103,11 @@ impl Run {
                 first_block,
                 blocks,
                 last_key: rest.bytes(key_bytes)?.into(),
+                absent_before: 0,
             });
             first_block = first_block.plus(blocks).plus(1);
         }
-        Ok(Self { segment: row.get::<_, Vec<u8>>(1)?.into(), partitions, size })
+        Ok(Self::new(row.get::<_, Vec<u8>>(1)?.into(), partitions, size))
     }
 
     fn insert(&self, connection: &Connection) -> Result<()> {

@@ -4,13 +4,13 @@
 //! due when those may take as much room as the base. In between, the newest runs are merged with
 //! each other, because a scan reads every run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rusqlite::Result;
 
 use super::BlockId;
-use super::block::BLOCK_BYTES;
+use super::block::{BLOCK_BYTES, space_bytes};
 use super::kept::{self, ExpiredThrough};
 use super::manifest::{Run, RunSize, Segment};
 use super::reader::RunReader;
@@ -21,10 +21,6 @@ pub(super) const SEGMENT_BYTES: u64 = if cfg!(any(test, madsim)) { 2 << 10 } els
 
 /// Neighbours that are smaller than this together become one segment.
 const JOIN_BYTES: u64 = SEGMENT_BYTES / 4;
-
-/// A merge that frees nothing yet must leave this much room. On a disk that is nearly full, deletes
-/// would otherwise take the last of it.
-const SPARE_BYTES: u64 = if cfg!(madsim) { 4 << 20 } else { 128 << 20 };
 
 /// How urgent a merge must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +34,7 @@ pub(crate) enum Urgency {
 }
 
 impl Urgency {
-    /// Returns the [`garbage`] from which a segment is merged whole.
+    /// Returns the [garbage](RunReader::garbage) from which a segment is merged whole.
     fn garbage_max(self) -> f64 {
         match self {
             Self::Overdue => 1.5,
@@ -54,11 +50,20 @@ impl Urgency {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MergeKind {
+    Newest,
+    Whole,
+    /// All runs of two small segments.
+    Join,
+}
+
 /// Runs that are to be merged.
 pub(crate) struct Merge {
     pub(super) runs: Vec<Arc<Run>>,
-    /// Whether these are all the runs of their segments.
-    pub(super) is_whole: bool,
+    pub(super) kind: MergeKind,
+    /// Whether one of them is kept, so that the merge frees nothing yet.
+    pub(crate) is_kept: bool,
     pub(super) expired: ExpiredThrough,
     /// How far its segment is past the threshold.
     score: f64,
@@ -69,33 +74,48 @@ impl Merge {
         RunSize::total(&self.runs).bytes
     }
 
-    /// Assumes that each deletion removes an average record, and that nothing else is shadowed.
-    fn output_bytes(&self) -> u64 {
-        let RunSize { bytes, records, deletions, .. } = RunSize::total(&self.runs);
-        let values = records.saturating_sub(deletions);
-        let share = values.saturating_sub(deletions) as f64 / values.max(1) as f64;
-        if self.is_whole { (bytes as f64 * share) as u64 } else { bytes }
+    /// Returns the bytes of all runs that are in any of the merges.
+    pub(crate) fn total_bytes(merges: &[Self]) -> u64 {
+        let runs = merges.iter().flat_map(|merge| &merge.runs);
+        BTreeMap::from_iter(runs.map(|run| (run.id(), run.size.bytes))).into_values().sum()
+    }
+
+    /// Parts are worth their cost only if they free space.
+    pub(super) fn may_be_cut(&self) -> bool {
+        self.kind == MergeKind::Whole && !self.is_kept
+    }
+
+    /// Returns the least room that is worth an attempt, and the most that the merge has a use for.
+    pub(crate) fn room_bytes(&self) -> [u64; 2] {
+        let blocks = 2 * space_bytes(BLOCK_BYTES as u64);
+        let input = self.runs.iter().map(|run| run.space_bytes()).sum::<u64>() + blocks;
+        [if self.may_be_cut() { 0 } else { input }, 2 * input]
     }
 }
 
 impl RunReader<'_> {
-    /// Returns the most urgent merge that is expected to fit into `room_bytes`.
-    pub(crate) fn next_merge(
+    /// Returns the merges that are due, the most urgent first. Each one outdates the others.
+    pub(crate) fn due_merges(
         &self,
         urgency: Urgency,
         expired: ExpiredThrough,
-        room_bytes: u64,
-    ) -> Result<Option<Merge>> {
+    ) -> Result<Vec<Merge>> {
         let kept = kept::ids(self.connection)?;
         let (policy, segments) =
             (Policy { urgency, expired, kept }, &self.snapshot.manifest.segments);
-        let fits = |merge: &Merge| policy.room_needed(merge) <= room_bytes;
-        let within = |segment: &Arc<Segment>| {
-            policy.whole(segment).filter(fits).or_else(|| policy.newest(segment).filter(fits))
-        };
         let joins = segments.windows(2).filter_map(|pair| policy.join(&pair[0], &pair[1]));
-        let merges = segments.iter().filter_map(within).chain(joins.filter(fits));
-        Ok(merges.max_by(|a, b| a.score.total_cmp(&b.score)))
+        let mut merges = Vec::new();
+        for segment in segments {
+            let whole = policy.whole(segment, self.garbage(segment, expired)?);
+            // Beside a whole merge, the other one is only for a disk without room for that.
+            let score = whole.as_ref().map(|whole| whole.score);
+            let newest = policy.newest(segment);
+            let newest = newest.map(|it| Merge { score: score.unwrap_or(it.score), ..it });
+            merges.extend(whole.into_iter().chain(newest));
+        }
+        merges.extend(joins);
+        merges.sort_by(|a, b| b.score.total_cmp(&a.score));
+        Ok(merges)
     }
 
     /// Returns whether merged runs that are kept take less room than the others.
@@ -112,18 +132,13 @@ struct Policy {
 }
 
 impl Policy {
-    fn room_needed(&self, merge: &Merge) -> u64 {
-        let is_kept = merge.runs.iter().any(|run| self.kept.contains(&run.id()));
-        merge.output_bytes() + if is_kept { SPARE_BYTES } else { 0 }
-    }
-
-    fn whole(&self, segment: &Segment) -> Option<Merge> {
+    fn whole(&self, segment: &Segment, garbage: f64) -> Option<Merge> {
         // The merge of a kept base frees nothing yet.
         let is_kept = self.kept.contains(&segment.runs[0].id());
         let is_idle = self.urgency == Urgency::Idle;
         let urgency = if is_kept && is_idle { Urgency::Due } else { self.urgency };
-        let score = garbage(segment, self.expired) / (urgency.garbage_max() * jitter(segment));
-        (score >= 1.0).then(|| self.merge(segment.runs.clone(), true, score))
+        let score = garbage / (urgency.garbage_max() * jitter(segment));
+        (score >= 1.0).then(|| self.merge(segment.runs.clone(), MergeKind::Whole, score))
     }
 
     fn newest(&self, segment: &Segment) -> Option<Merge> {
@@ -134,28 +149,20 @@ impl Policy {
             Urgency::Idle => runs_out_of_proportion(newer),
             _ => 0,
         };
-        (count > 1).then(|| self.merge(newer[newer.len() - count..].to_vec(), false, score))
+        let runs = &newer[newer.len() - count..];
+        (count > 1).then(|| self.merge(runs.to_vec(), MergeKind::Newest, score))
     }
 
     fn join(&self, first: &Segment, second: &Segment) -> Option<Merge> {
         let bytes = RunSize::total(&first.runs).bytes + RunSize::total(&second.runs).bytes;
         let is_due = self.urgency != Urgency::Overdue && bytes < JOIN_BYTES;
-        is_due.then(|| self.merge([&first.runs[..], &second.runs].concat(), true, 1.0))
+        is_due.then(|| self.merge([&first.runs[..], &second.runs].concat(), MergeKind::Join, 1.0))
     }
 
-    fn merge(&self, runs: Vec<Arc<Run>>, is_whole: bool, score: f64) -> Merge {
-        Merge { runs, is_whole, expired: self.expired, score }
+    fn merge(&self, runs: Vec<Arc<Run>>, kind: MergeKind, score: f64) -> Merge {
+        let is_kept = runs.iter().any(|run| self.kept.contains(&run.id()));
+        Merge { runs, kind, is_kept, expired: self.expired, score }
     }
-}
-
-/// Estimates what a whole merge would gain, as a share of the base. Deletions are small, but slow
-/// scans down, so they count by their number. They are due at half of the base, and expired ones
-/// within the base at a quarter.
-fn garbage(segment: &Segment, expired: ExpiredThrough) -> f64 {
-    let (base, newer) = (segment.runs[0].size, RunSize::total(&segment.runs[1..]));
-    let expired = if base.last_deletion <= expired.0 { base.deletions } else { 0 };
-    let deletions = 2 * newer.deletions + 4 * expired;
-    newer.bytes as f64 / base.bytes as f64 + deletions as f64 / base.records as f64
 }
 
 /// Varies the thresholds by a quarter. Under uniform load, all segments would be due together.

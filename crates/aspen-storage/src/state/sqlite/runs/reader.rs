@@ -104,7 +104,7 @@ impl<'c> RunReader<'c> {
         cache.get(Part::Index, id).map_or_else(read, Ok)
     }
 
-    fn head(&self, id: BlockId) -> Result<Arc<[u8]>> {
+    pub(super) fn head(&self, id: BlockId) -> Result<Arc<[u8]>> {
         let cache = &self.snapshot.runs.cache;
         let read = || Ok(cache.insert(Part::Head, id, block::head_of(&self.block(id)?)?));
         cache.get(Part::Head, id).map_or_else(read, Ok)

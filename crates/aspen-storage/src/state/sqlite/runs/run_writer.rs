@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rusqlite::{CachedStatement, Result};
 
-use super::block::{BlockEncoder, Record};
+use super::block::{BLOCK_BYTES, BlockEncoder, Record, space_bytes};
 use super::cache::Part;
 use super::index::IndexBuilder;
 use super::manifest::{Partition, Run};
@@ -18,12 +18,15 @@ pub(super) struct RunWriter<'c> {
     block: BlockEncoder,
     index: IndexBuilder,
     run: Run,
+    /// Of the partition that is being written.
+    absent_before: u64,
 }
 
 struct BlockTable<'c> {
     runs: Arc<Runs>,
     insert: CachedStatement<'c>,
     bytes: u64,
+    space_bytes: u64,
 }
 
 impl BlockTable<'_> {
@@ -33,6 +36,7 @@ impl BlockTable<'_> {
         self.insert.execute((id.0, block))?;
         self.runs.cache.insert(part, id, cached);
         self.bytes += block.len() as u64;
+        self.space_bytes += space_bytes(block.len() as u64);
         Ok(id)
     }
 }
@@ -40,17 +44,24 @@ impl BlockTable<'_> {
 impl<'c> RunWriter<'c> {
     pub(super) fn new(reader: &RunReader<'c>, segment: Bytes) -> Result<Self> {
         let insert = reader.connection.prepare_cached("INSERT INTO block VALUES (?, ?)")?;
+        let runs = reader.snapshot.runs.clone();
         Ok(Self {
-            table: BlockTable { runs: reader.snapshot.runs.clone(), insert, bytes: 0 },
+            table: BlockTable { runs, insert, bytes: 0, space_bytes: 0 },
             block: BlockEncoder::new(),
             index: IndexBuilder::default(),
-            run: Run { segment, partitions: Vec::new(), size: Default::default() },
+            run: Run::new(segment, Vec::new(), Default::default()),
+            absent_before: u64::MAX,
         })
     }
 
     /// Returns the bytes of the finished blocks.
     pub(super) fn bytes(&self) -> u64 {
         self.table.bytes
+    }
+
+    /// Returns at most how much of the database the run would take if it were finished now.
+    pub(super) fn space_bytes(&self) -> u64 {
+        self.table.space_bytes + 2 * space_bytes(BLOCK_BYTES as u64)
     }
 
     pub(super) fn push(&mut self, record: Record<'_>, value: &[u8]) -> Result<()> {
@@ -62,6 +73,7 @@ impl<'c> RunWriter<'c> {
             }
         }
         self.index.add_key(record.key);
+        self.absent_before = self.absent_before.min((self.table.runs.absent_before)(record));
         let size = &mut self.run.size;
         size.records += 1;
         if record.attributes.is_none() {
@@ -93,7 +105,8 @@ impl<'c> RunWriter<'c> {
             BlockId(self.table.append(&index, Part::Index, &index)?.0 - blocks as i64);
         debug_assert!(self.run.partitions.is_empty() || self.run.blocks().end == first_block);
         let last_key = self.block.last_key[..].into();
-        self.run.partitions.push(Partition { first_block, blocks, last_key });
+        let absent_before = std::mem::replace(&mut self.absent_before, u64::MAX);
+        self.run.partitions.push(Partition { first_block, blocks, last_key, absent_before });
         Ok(())
     }
 }

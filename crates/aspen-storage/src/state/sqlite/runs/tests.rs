@@ -33,12 +33,17 @@ fn attributes(value: &[u8]) -> &[u8] {
     &value[..value.len().min(3)]
 }
 
+/// Only the test that scans at a sequence number relies on every key being written once.
+fn new_runs(cache_bytes: usize) -> Arc<Runs> {
+    Runs::new(cache_bytes, |record| record.sequence)
+}
+
 impl Store {
     fn new() -> Self {
         let connection = Connection::open_in_memory().unwrap();
         Runs::create_tables(&connection).unwrap();
         let (model, kept) = Default::default();
-        Self { connection, runs: Runs::new(1 << 20), model, kept, sequence: 0, expired: 0 }
+        Self { connection, runs: new_runs(1 << 20), model, kept, sequence: 0, expired: 0 }
     }
 
     fn reader(&self) -> RunReader<'_> {
@@ -73,15 +78,37 @@ impl Store {
 
     /// Does all the work that is due, and returns the bytes that were merged.
     fn maintain(&self, urgency: Urgency) -> u64 {
+        self.maintain_within(urgency, u64::MAX)
+    }
+
+    fn maintain_within(&self, urgency: Urgency, room_bytes: u64) -> u64 {
         let (expired, mut bytes) = (ExpiredThrough(self.expired), 0);
         while Runs::can_release(&self.connection, expired).unwrap() {
             Runs::release(&self.connection, expired).unwrap();
         }
-        while let Some(merge) = self.reader().next_merge(urgency, expired, u64::MAX).unwrap() {
-            merge.run(&self.reader()).unwrap();
+        let due = || self.reader().due_merges(urgency, expired).unwrap();
+        while let Some(merge) = due().iter().find(|merge| self.merge(merge, room_bytes)) {
             bytes += merge.input_bytes();
         }
         bytes
+    }
+
+    fn merge(&self, merge: &Merge, room_bytes: u64) -> bool {
+        let before = self.count("SELECT version FROM manifest");
+        self.connection.execute_batch("SAVEPOINT merge").unwrap();
+        let fits = merge.run(&self.reader(), room_bytes).unwrap();
+        let undo = if fits { "" } else { "ROLLBACK TO merge;" };
+        self.connection.execute_batch(&format!("{undo} RELEASE merge")).unwrap();
+        let written =
+            self.count(&format!("SELECT total(length(data)) | 0 FROM block WHERE id > {before}"));
+        // The limit is checked after each record.
+        let excess = 2 * RUN_VALUE_BYTES_MAX as u64;
+        assert!((written as u64).saturating_sub(excess) <= room_bytes, "{written} in {room_bytes}");
+        fits
+    }
+
+    fn stored_bytes(&self) -> i64 {
+        self.count("SELECT total(length(data)) | 0 FROM block")
     }
 
     /// An expired deletion may or may not be gone.
@@ -144,7 +171,7 @@ fn random_batch(random: &mut StdRng, keys: u32) -> Vec<(Vec<u8>, Option<Vec<u8>>
 
 fn random_step(store: &mut Store, random: &mut StdRng, keys: u32) {
     match random.random_range(0..12) {
-        0 => store.runs = Runs::new([0, 2_000, 1 << 20][random.random_range(0..3)]),
+        0 => store.runs = new_runs([0, 2_000, 1 << 20][random.random_range(0..3)]),
         1 => {
             let batch =
                 random_batch(random, keys).into_iter().map(|(key, value)| (key, (1, value)));
@@ -155,9 +182,10 @@ fn random_step(store: &mut Store, random: &mut StdRng, keys: u32) {
         }
         2 => store.expired = random.random_range(store.expired..=store.sequence),
         3..6 => {
-            store.maintain(
-                [Urgency::Overdue, Urgency::Due, Urgency::Idle][random.random_range(0..3)],
-            );
+            let urgency =
+                [Urgency::Overdue, Urgency::Due, Urgency::Idle][random.random_range(0..3)];
+            store.maintain_within(urgency, [0, 6_000, 20_000, u64::MAX][random.random_range(0..4)]);
+            assert_eq!(store.reader().verify().unwrap(), None);
         }
         _ => store.commit(random_batch(random, keys), random.random()),
     }
@@ -216,12 +244,24 @@ fn random_writes_are_rewritten_a_few_times_and_bound_runs_and_segments() {
     assert!(merged < 6 * 100 * 100 * 44, "{merged}");
 }
 
-#[test]
-fn a_merge_that_does_not_fit_waits() {
+/// Returns a store of one segment, to which each key was written three times.
+fn large_segment(keys: u32) -> Store {
     let mut store = Store::new();
-    (0..3).for_each(|_| store.commit((0..20).map(numbered), false));
-    let next = |room| store.reader().next_merge(Urgency::Due, ExpiredThrough(0), room).unwrap();
-    assert!(next(100).is_none() && next(100_000).is_some());
+    store.commit([0, keys].map(numbered), false);
+    (0..3).for_each(|_| store.commit((0..keys).map(numbered), false));
+    store
+}
+
+#[test]
+fn a_merge_that_does_not_fit_proceeds_in_parts() {
+    let store = large_segment(3_000);
+    let before = store.stored_bytes();
+    assert_eq!(store.maintain_within(Urgency::Idle, 100), 0);
+    store.maintain_within(Urgency::Idle, before as u64 / 20);
+    assert!(store.stored_bytes() < before * 2 / 5, "{} of {before}", store.stored_bytes());
+    store.check_scan(&KeyRange::all(), ScanOrder::Forward);
+    assert_eq!(store.reader().verify().unwrap(), None);
+    assert_eq!(store.count("SELECT sum(bytes) FROM run"), store.stored_bytes());
 }
 
 #[test]
@@ -229,11 +269,39 @@ fn on_a_full_disk_deletions_are_merged_once_that_frees_space() {
     let mut store = Store::new();
     store.commit((0..20).map(numbered), false);
     store.commit((0..20).map(|number| (numbered(number).0, None)), true);
-    let expired = ExpiredThrough(store.sequence);
-    let next = || store.reader().next_merge(Urgency::Due, expired, 0).unwrap();
-    assert!(next().is_none());
-    Runs::release(&store.connection, expired).unwrap();
-    assert!(next().is_some());
+    assert_eq!(store.maintain_within(Urgency::Due, 0), 0);
+    store.expired = store.sequence;
+    store.maintain_within(Urgency::Due, 0);
+    assert_eq!(store.stored_bytes(), 0);
+}
+
+#[test]
+fn values_that_become_shorter_return_their_space_even_under_load() {
+    let mut store = Store::new();
+    let with_bytes = |bytes| (0..200).map(move |it| (numbered(it).0, Some(vec![1; bytes])));
+    store.commit(with_bytes(850), false);
+    let before = store.stored_bytes();
+    store.commit(with_bytes(4), false);
+    store.maintain(Urgency::Due);
+    assert!(store.stored_bytes() < before / 10, "{} of {before}", store.stored_bytes());
+}
+
+#[test]
+fn a_scan_at_a_sequence_number_does_not_read_the_keys_that_came_later() {
+    let mut store = Store::new();
+    store.commit([0, 5_000].map(numbered), false);
+    store.commit((1..5_000).map(numbered), false);
+    store.maintain(Urgency::Idle);
+    for order in [ScanOrder::Forward, ScanOrder::Reverse] {
+        let (reader, mut sequences) = (store.reader(), Vec::new());
+        let mut cursor = Cursor::open_at(&reader, KeyRange::all(), order, 1).unwrap();
+        while let Some(at) = cursor.current() {
+            sequences.push(at.record().sequence);
+            cursor.advance(&reader).unwrap();
+        }
+        assert_eq!(sequences.iter().filter(|sequence| **sequence == 1).count(), 2);
+        assert!(sequences.len() < 200, "{}", sequences.len());
+    }
 }
 
 #[test]
@@ -250,7 +318,7 @@ fn damage_is_an_error_or_a_fault() {
         let mut store = Store::new();
         store.commit((0..100).map(numbered), false);
         store.connection.execute_batch(damage).unwrap();
-        let snapshot = Runs::new(0).snapshot(&store.connection);
+        let snapshot = new_runs(0).snapshot(&store.connection);
         match snapshot.and_then(|it| it.reader(&store.connection).verify()) {
             Ok(fault) => assert!(fault.is_some(), "{damage}"),
             Err(error) => {

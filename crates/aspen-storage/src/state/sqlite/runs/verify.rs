@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::{KeyRange, ScanOrder};
+use bytes::Bytes;
 use rusqlite::Result;
 
 use super::cursor::MergingCursor;
@@ -31,7 +31,7 @@ impl RunReader<'_> {
     fn verify_run(&self, run: &Arc<Run>) -> Result<Option<&'static str>> {
         let (manifest, runs) = (&self.snapshot.manifest, std::slice::from_ref(run));
         let segment = manifest.segment_of(&run.segment);
-        let mut cursor = MergingCursor::open(self, runs, &KeyRange::all(), ScanOrder::Forward)?;
+        let mut cursor = MergingCursor::from_key(self, runs, Bytes::new())?;
         let (mut records, mut previous) = (0, Vec::new());
         while let Some(at) = cursor.current() {
             let key = at.record().key;

@@ -33,7 +33,7 @@ fn grant_and_pin() -> Vec<Proposal> {
 
 fn rows(dir: &Path, table: &str) -> u64 {
     let database = Connection::open(dir.join("state-1.db")).unwrap();
-    if Runs::new(0).snapshot(&database).is_ok() {
+    if Runs::new(0, |_| 0).snapshot(&database).is_ok() {
         KeyLayout::new(StateFormat::SortedRuns).expose(&database).unwrap();
     }
     let sql = format!("SELECT count(*) FROM {table}");
@@ -121,13 +121,15 @@ async fn compact_in_chunks(format: StateFormat) {
                 "{chunks} chunks"
             );
         }
-        let has_more = compact_chunk(&connection, &keys, horizon, &pins).unwrap();
+        let has_more =
+            compact_chunk(&connection, &keys, horizon, &pins, |all| all.div_ceil(2)).unwrap();
         let expired = ExpiredThrough(compacted_through(&connection, horizon).unwrap().get());
         let reader = || Some(keys.runs()?.snapshot(&connection).unwrap().reader(&connection));
         while let Some(reader) = reader()
-            && let Some(merge) = reader.next_merge(Urgency::Idle, expired, u64::MAX).unwrap()
+            && let Some(merge) = reader.due_merges(Urgency::Idle, expired).unwrap().pop()
         {
-            unsynced(&connection, move || merge.run(&reader).map_err(from_sql)).unwrap();
+            let run = move || merge.run(&reader, u64::MAX).map(|fits| assert!(fits));
+            unsynced(&connection, || run().map_err(from_sql)).unwrap();
         }
         if !has_more {
             break;

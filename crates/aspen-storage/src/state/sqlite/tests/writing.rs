@@ -52,7 +52,7 @@ fn a_flush_that_does_not_fit_changes_nothing_and_succeeds_later() {
     assert_eq!(full, 60);
     let frozen = frozen(2_000);
     for _ in 0..3 {
-        let result = write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None));
+        let result = write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None), 1_000);
         assert!(matches!(result, Err(StateError::DiskFull(_))), "{result:?}");
         assert!(connection.is_autocommit());
         assert_eq!(Registers::load(&connection).unwrap(), Registers::default());
@@ -65,7 +65,7 @@ fn a_flush_that_does_not_fit_changes_nothing_and_succeeds_later() {
         );
     }
     connection.query_row("PRAGMA max_page_count = 100000", [], |_| Ok(())).unwrap();
-    write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None)).unwrap();
+    write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None), 1_000).unwrap();
     assert_eq!(Registers::load(&connection).unwrap(), frozen.registers);
 }
 
@@ -74,8 +74,8 @@ fn a_layer_written_twice_is_written_once() {
     let dir = tempfile::tempdir().unwrap();
     let (connection, keys) = (database(dir.path()), KeyLayout::new(StateFormat::SortedRuns));
     let frozen = frozen(10);
-    write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None)).unwrap();
-    write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None)).unwrap();
+    write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None), 1_000).unwrap();
+    write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None), 1_000).unwrap();
     let view = BodyView::begin(&connection, &keys).unwrap();
     assert_eq!(view.at(key(3).as_bytes(), Revision::ZERO).unwrap(), None);
     assert!(view.at(key(3).as_bytes(), Revision::new(1)).unwrap().is_some());

@@ -18,6 +18,8 @@ use crate::state::sqlite::runs::{
 
 const HAS_LEASE: u64 = 1;
 const IS_LARGE: u64 = 2;
+/// The runs had no record of the key when it was created, not even a deletion.
+const IS_FIRST: u64 = 4;
 
 /// A smaller flush copies the values that it replaces, instead of keeping whole runs for them.
 const KEEPING_KEYS_MIN: usize = if cfg!(any(test, madsim)) { 2 } else { 2_000 };
@@ -42,9 +44,18 @@ pub(super) fn decode(record: Record<'_>, value: ValuePlace) -> Result<StoredVers
     Ok(StoredVersion { mod_revision, create_revision, version, lease, content })
 }
 
-fn encode(version: &StoredVersion, out: &mut Vec<u8>) {
+/// Returns the revision that created a record's key, if the key is known not to have existed before.
+/// Otherwise returns 0.
+pub(super) fn absent_before(record: Record<'_>) -> u64 {
+    let mut rest = Decoder(record.attributes.unwrap_or_default());
+    let is_first = rest.varint().is_ok_and(|flags| flags & IS_FIRST != 0);
+    if is_first { rest.varint().and_then(|_version| rest.varint()).unwrap_or(0) } else { 0 }
+}
+
+fn encode(version: &StoredVersion, is_first: bool, out: &mut Vec<u8>) {
     let (lease, large) = (version.lease.map(LeaseId::get), version.large().map(i64::cast_unsigned));
     let flags = lease.map_or(0, |_| HAS_LEASE) | large.map_or(0, |_| IS_LARGE);
+    let flags = if is_first { flags | IS_FIRST } else { flags };
     let numbers = [flags, version.version, version.create_revision.get()];
     numbers.into_iter().chain(lease).chain(large).for_each(|number| put_varint(out, number));
 }
@@ -63,15 +74,32 @@ impl KeyReader for KeysInRuns<'_> {
         with_values: bool,
         visit: &mut VisitStored<'_>,
     ) -> Result<(), StateError> {
-        let mut cursor = Cursor::open(&self.0, range.clone(), order).map_err(from_sql)?;
-        while let Some(at) = cursor.current() {
-            let record = at.record();
-            let mut version = decode(record, at.place()).map_err(|it| from_sql(it.into()))?;
-            if with_values && matches!(version.content, Content::InRun(_)) {
-                version.content = Content::Inline(at.shared_value(&self.0).map_err(from_sql)?);
-            }
-            if !visit(record.key, version)? {
-                break;
+        self.scan_for(Revision::new(u64::MAX), range, order, with_values, visit)
+    }
+
+    fn scan_for(
+        &self,
+        at: Revision,
+        range: &KeyRange,
+        order: ScanOrder,
+        with_values: bool,
+        visit: &mut VisitStored<'_>,
+    ) -> Result<(), StateError> {
+        let at = at.get();
+        let mut cursor = Cursor::open_at(&self.0, range.clone(), order, at).map_err(from_sql)?;
+        while let Some(current) = cursor.current() {
+            let record = current.record();
+            let is_later = record.sequence > at;
+            if !is_later || absent_before(record) <= at {
+                let mut version =
+                    decode(record, current.place()).map_err(|it| from_sql(it.into()))?;
+                if with_values && !is_later && matches!(version.content, Content::InRun(_)) {
+                    let value = current.shared_value(&self.0).map_err(from_sql)?;
+                    version.content = Content::Inline(value);
+                }
+                if !visit(record.key, version)? {
+                    break;
+                }
             }
             cursor.advance(&self.0).map_err(from_sql)?;
         }
@@ -89,19 +117,27 @@ pub(super) struct KeysIntoRuns<'c> {
     keeps_bases: bool,
     keeps_all_runs: bool,
     attributes: Vec<u8>,
+    /// The key that was looked up last, and the revision before which it is known to be absent.
+    looked_up: (Vec<u8>, u64),
 }
 
 impl<'c> KeysIntoRuns<'c> {
     pub(super) fn new(writer: BatchWriter<'c>, keys: usize) -> rusqlite::Result<Self> {
         let keeps_bases = keys >= KEEPING_KEYS_MIN && writer.reader().may_keep_more()?;
-        Ok(Self { writer, keeps_bases, keeps_all_runs: false, attributes: Vec::new() })
+        let (attributes, looked_up) = Default::default();
+        Ok(Self { writer, keeps_bases, keeps_all_runs: false, attributes, looked_up })
     }
 }
 
 impl KeyWriter for KeysIntoRuns<'_> {
     /// Only a base is worth keeping. Newer runs are merged soon, with few of their values replaced.
     fn replaced(&mut self, key: &[u8], at: Revision) -> Result<Option<StoredVersion>, StateError> {
-        let read = |found: Found<'_>| Ok((decode(found.record, found.value)?, found.is_in_base));
+        key.clone_into(&mut self.looked_up.0);
+        self.looked_up.1 = at.get();
+        let read = |found: Found<'_>| {
+            self.looked_up.1 = absent_before(found.record);
+            Ok((decode(found.record, found.value)?, found.is_in_base))
+        };
         let found = self.writer.reader().get(key, read).map_err(from_sql)?;
         let Some((mut version, is_in_base)) = found else { return Ok(None) };
         match version.content {
@@ -123,7 +159,8 @@ impl KeyWriter for KeysIntoRuns<'_> {
 
     fn put(&mut self, key: &[u8], version: &StoredVersion) -> Result<(), StateError> {
         self.attributes.clear();
-        encode(version, &mut self.attributes);
+        let is_first = self.looked_up.1 == version.create_revision.get() && self.looked_up.0 == key;
+        encode(version, is_first, &mut self.attributes);
         let attributes = (!version.is_deletion()).then_some(&self.attributes[..]);
         let value = match &version.content {
             Content::Nothing | Content::Large(_) => &[][..],
