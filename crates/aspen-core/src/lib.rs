@@ -72,6 +72,8 @@ pub mod progress;
 pub mod trace;
 #[doc(hidden)]
 pub mod upkeep;
+#[doc(hidden)]
+pub mod web_page;
 
 mod command;
 mod duration_histogram;

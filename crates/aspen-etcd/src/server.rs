@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use aspen_core::runtime::watch;
 use aspen_core::trace::LogLimit;
+use aspen_core::web_page;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -94,7 +95,10 @@ impl Server {
     async fn respond(self: Arc<Self>, peer: Peer, request: Request) -> MeteredResponse {
         let (outbox, is_head) = (peer.outbox.clone(), request.method() == hyper::Method::HEAD);
         let content_type = request.headers().get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
-        let mut response = if content_type.is_some_and(|it| it.starts_with(grpc::MEDIA_TYPE)) {
+        let admitted = web_page::check(|name| Some(request.headers().get(name)?.as_bytes()));
+        let mut response = if let Err(refusal) = admitted {
+            http::response(hyper::StatusCode::FORBIDDEN, http::TEXT, format!("{refusal}\n"))
+        } else if content_type.is_some_and(|it| it.starts_with(grpc::MEDIA_TYPE)) {
             grpc::respond(&self, peer, request).await
         } else if let Some(method) = methods::by_json_path(request.uri().path()) {
             Box::pin(json::respond(&self, method, peer, request)).await

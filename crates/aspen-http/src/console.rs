@@ -1,4 +1,4 @@
-//! The console's files, and the checks that keep other users and websites out.
+//! The console's files, and the checks that keep other users out.
 //!
 //! A link's secret ends up in terminals and browser histories, so it works once, and is exchanged
 //! for a session token. That token is not a cookie, which browsers would send to every local port.
@@ -8,8 +8,6 @@ use std::net::SocketAddr;
 
 use aspen_core::runtime;
 use aspen_text::text::hex;
-use axum::http::HeaderMap;
-use axum::http::header::{HOST, ORIGIN};
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -72,18 +70,6 @@ impl Console {
     fn replace_link(&self, secret: &mut String) {
         *secret = new_secret();
         (self.announce)(&format!("http://{}/#secret={secret}", self.address));
-    }
-
-    /// Refuses DNS rebinding and requests from other pages. Any port is allowed, for SSH tunnels.
-    pub(crate) fn check_origin(&self, headers: &HeaderMap) -> Result<()> {
-        let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-        let name = host.rsplit_once(':').map_or(host, |(name, _port)| name);
-        let is_local = ["localhost", "127.0.0.1", "[::1]"].contains(&name);
-        if is_local && headers.get(ORIGIN).is_none_or(|origin| *origin == format!("http://{host}"))
-        {
-            return Ok(());
-        }
-        Err(Code::Denied.because(format!("the console serves only http://{}", self.address)))
     }
 
     pub(crate) fn sign_in(&self, bearer: &str) -> Result<Reply> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::runtime;
+use aspen_core::{runtime, web_page};
 use axum::Router;
 use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
@@ -47,9 +47,7 @@ async fn respond(server: Arc<Server>, target: Target, request: Request) -> Respo
 }
 
 async fn answer(server: Arc<Server>, target: Target, request: Request) -> Result<Reply> {
-    if let Some(console) = &server.console {
-        console.check_origin(request.headers())?;
-    }
+    check_sender(&server, request.headers())?;
     match target {
         Target::Route(route) if request.headers().contains_key(idempotency::HEADER) => {
             Ok(idempotency::finish(route, call(server, route, request).await))
@@ -58,6 +56,16 @@ async fn answer(server: Arc<Server>, target: Target, request: Request) -> Result
         Target::OtherMethod => Err(Code::MethodNotAllowed.because("see the Allow header")),
         Target::OtherPath => without_ticket(&server, &request),
     }
+}
+
+/// Refuses foreign web pages. Only browsers use the console.
+fn check_sender(server: &Server, headers: &HeaderMap) -> Result<()> {
+    let header = |name: &str| Some(headers.get(name)?.as_bytes());
+    let verdict = match server.console {
+        Some(_) => web_page::check_browser(header),
+        None => web_page::check(header),
+    };
+    verdict.map_err(|refusal| Code::Denied.because(refusal))
 }
 
 fn without_ticket(server: &Server, request: &Request) -> Result<Reply> {

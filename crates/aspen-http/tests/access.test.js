@@ -68,6 +68,12 @@ test("revocation and expiry end requests and watches", async () => {
   }
 });
 
+test("the API refuses foreign web pages, and serves its own behind a proxy", async () => {
+  const origin = "https://shop.example";
+  await api.fails("403 denied", "PUT kv/a", "", { origin });
+  await api.ok("PUT kv/a", "", { origin, "sec-fetch-site": "same-origin" });
+});
+
 test("a console link works once, and only for its own origin", async () => {
   const nextLink = lines(cluster.spawn("aspen", ["ui"], "ignore").stdout);
   const [url, secret] = (await nextLink()).split("/#secret=");

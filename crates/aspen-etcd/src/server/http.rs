@@ -11,7 +11,7 @@ use super::{Peer, Request, Response, Server, health};
 use crate::ETCD_VERSION;
 
 pub(super) const JSON: &str = "application/json";
-const TEXT: &str = "text/plain; charset=utf-8";
+pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 
 pub(super) async fn respond(server: &Server, peer: Peer, request: Request) -> Response {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());

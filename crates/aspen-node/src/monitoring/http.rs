@@ -6,7 +6,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::runtime;
+use aspen_core::{runtime, web_page};
 use futures_util::future::{BoxFuture, FutureExt};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -48,6 +48,7 @@ pub(crate) struct Response {
 pub(crate) enum Status {
     Ok = 200,
     BadRequest = 400,
+    Forbidden = 403,
     NotFound = 404,
     MethodNotAllowed = 405,
     Unavailable = 503,
@@ -117,6 +118,9 @@ async fn serve_connection(
 }
 
 async fn answer(request: Request<Incoming>, route: &Route) -> Response {
+    if let Err(refusal) = web_page::check(|name| Some(request.headers().get(name)?.as_bytes())) {
+        return Response::text(Status::Forbidden, &refusal.to_string());
+    }
     if request.method() != Method::GET && request.method() != Method::HEAD {
         return Response::text(Status::MethodNotAllowed, "only GET and HEAD are served here");
     }
