@@ -98,7 +98,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
       volumes:
         - name: secrets
-          secret: {secretName: aspen}
+          secret: {secretName: aspen, defaultMode: 0440}
         - name: tmp
           emptyDir: {}
   volumeClaimTemplates:

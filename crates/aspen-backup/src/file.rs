@@ -19,6 +19,7 @@
 
 mod header;
 mod new_file;
+mod privacy;
 mod reader;
 mod writer;
 
@@ -28,6 +29,7 @@ use serde::{Deserialize, Serialize};
 pub use header::{BackupHeader, Manifest};
 pub use new_file::NewFile;
 pub(crate) use new_file::sync_parent;
+pub use privacy::make_private;
 pub use reader::BackupReader;
 pub(crate) use writer::BackupWriter;
 

@@ -46,6 +46,8 @@ mod warnings;
 pub use backup::{BackupSummary, back_up};
 pub use backup_request::{BackupReport, BackupRequest, BackupTarget};
 pub use error::BackupError;
+#[doc(hidden)]
+pub use file::make_private;
 pub use file::{BackupHeader, BackupReader, ETCD_SHARD, FileBlock, Manifest, NewFile};
 pub use follow::{
     BackupPlan, Candidate, FollowOptions, FollowStatus, Inspection, PastMoment, PastState, follow,

@@ -128,6 +128,15 @@ impl Output {
     }
 }
 
+/// Prepares standard output for a secret. A shell creates the file of a redirection with a mode
+/// that usually lets every user read it.
+pub(crate) fn make_stdout_private() {
+    // The file may be a log that belongs to another user.
+    if let Err(error) = aspen_backup::make_private(io::stdout()) {
+        eprintln!("aspen: warning: other users can read the output file: {error}");
+    }
+}
+
 fn failed() -> impl FnOnce(io::Error) -> CliError {
     CliError::io("cannot write to standard output")
 }

@@ -5,6 +5,7 @@ mod error;
 mod identity;
 mod last_run;
 mod lock;
+mod privacy;
 mod removed_groups;
 mod state_options;
 #[cfg(test)]
@@ -66,6 +67,7 @@ impl DataDir {
             Some(identity) => identity,
             None => Identity::create(path, node)?,
         };
+        privacy::close_to_others(path)?;
         // An earlier process may have failed to sync a name that this one is about to trust.
         let sync = |dir: &Path| File::open(dir)?.sync_all();
         sync(&resolved).map_err(|error| DataDirError::io(path, &error))?;

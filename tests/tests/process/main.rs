@@ -43,6 +43,7 @@ mod networks;
 mod operations_page;
 mod outage;
 mod paused_leader;
+mod private_files;
 mod rate_limits;
 mod reads;
 mod recovery;

@@ -6,6 +6,7 @@ use super::{Binaries, cookie, layout::Layout};
 use crate::failure::{Failure, Outcome};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
+use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
@@ -117,8 +118,10 @@ fn wait_until_identifiable(child: &mut Child, marker: &str) {
     }
 }
 
+/// The directory is private, because it also holds the log, which can name keys.
 fn create_dir(path: &Path) -> Outcome {
-    std::fs::create_dir_all(path).map_err(|error| Failure::of(path.display(), error))
+    let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
+    created.map_err(|error| Failure::of(path.display(), error))
 }
 
 fn write(path: &Path, text: &str) -> Outcome {

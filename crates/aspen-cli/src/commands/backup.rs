@@ -22,7 +22,7 @@ use crate::args::GlobalArgs;
 use crate::args::backup::{BackupArgs, BackupCommand};
 use crate::commands::interrupt::{self, Interrupts};
 use crate::exit::CliError;
-use crate::output::Output;
+use crate::output::{Output, make_stdout_private};
 
 pub(super) async fn run(
     global: &GlobalArgs,
@@ -91,6 +91,7 @@ async fn write(
 
 async fn target(to: &Path) -> Result<BackupTarget, CliError> {
     if to.as_os_str() == "-" {
+        make_stdout_private();
         return Ok(BackupTarget::Stream(Box::new(io::stdout())));
     }
     // Devices and pipes are written directly.

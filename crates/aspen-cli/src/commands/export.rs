@@ -19,7 +19,7 @@ use serde_json::json;
 use super::interrupt;
 use crate::args::data::ExportArgs;
 use crate::exit::CliError;
-use crate::output::Output;
+use crate::output::{Output, make_stdout_private};
 use crate::progress_bar::spinner;
 use crate::text::printable;
 
@@ -163,6 +163,7 @@ async fn run_at(
     let bar = spinner("{pos} records ({elapsed})");
     let mut observe = |records| bar.set_position(records);
     if path.as_os_str() == "-" {
+        make_stdout_private();
         // Standard output carries the records, so no summary is printed.
         let mut sink = BufWriter::new(io::stdout().lock());
         let exported = what.write(snapshot, &mut sink, &mut observe).await?;

@@ -49,6 +49,7 @@ pub(super) async fn console(
     let (server, (stop, abort)) = (server(global, namespace)?, (signals(1)?, signals(2)?));
     let listener = listen((Ipv4Addr::LOCALHOST, args.port.unwrap_or(0)).into()).await?;
     eprintln!("aspen: open the link in a browser. Each link works once. Ctrl-C stops the console.");
+    crate::output::make_stdout_private();
     let is_json = global.json;
     let serving =
         server.serve_console(listener, Box::new(move |url| print_url(is_json, url)), stop);

@@ -3,6 +3,7 @@
 //! The log's last entries may not be committed, so they must not be applied to the state itself
 //! before somebody has decided to recover the node.
 
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -58,7 +59,7 @@ pub(super) async fn open_applied(
 fn copy_state(from: &Path, to: &Path) -> Result<(), DataDirError> {
     remove_copy(to)?;
     let copy = || -> std::io::Result<()> {
-        std::fs::create_dir(to)?;
+        std::fs::DirBuilder::new().mode(0o700).create(to)?;
         // An interrupted recovery may have created only the log of a missing shard.
         if !from.try_exists()? {
             return Ok(());

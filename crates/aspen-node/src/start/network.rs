@@ -155,9 +155,21 @@ async fn secondary_cookie(
 /// White space around the cookie comes from editors and is no part of it.
 async fn read_cookie(path: &Path) -> Result<String, StartError> {
     let file = path.to_owned();
-    let text = runtime::spawn_blocking(move || std::fs::read_to_string(file)).await?;
+    let text = runtime::spawn_blocking(move || read_secret(&file)).await?;
     text.map(|text| text.trim().to_owned()).map_err(|error| StartError::CookieFile {
         path: path.display().to_string(),
         detail: error.to_string(),
     })
+}
+
+/// A mounted secret often cannot be changed, and is visible only inside its container.
+fn read_secret(path: &Path) -> io::Result<String> {
+    let (file, path) = (std::fs::File::open(path)?, path.display());
+    let text = io::read_to_string(&file)?;
+    match aspen_backup::make_private(&file) {
+        Ok(false) => {}
+        Ok(true) => tracing::warn!(%path, "every user could read the cookie; it is now private"),
+        Err(error) => tracing::warn!(%path, %error, "every user can read the cookie"),
+    }
+    Ok(text)
 }

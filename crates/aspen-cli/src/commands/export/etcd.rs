@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_backup::NewFile;
+use aspen_backup::{NewFile, make_private};
 use aspen_client::txn::Snapshot;
 use aspen_client::{Client, ShardClient};
 use aspen_core::request::etcd::SwapEtcdAuth;
@@ -19,7 +19,7 @@ use crate::args::data::ExportArgs;
 use crate::commands::import::etcd::TEMPORARY;
 use crate::commands::{export, interrupt};
 use crate::exit::CliError;
-use crate::output::Output;
+use crate::output::{Output, make_stdout_private};
 
 pub(crate) async fn run(
     global: &GlobalArgs,
@@ -36,6 +36,7 @@ pub(crate) async fn run(
         let _ = state.release().await;
         let (snapshot, records) = copied?;
         if args.file.as_os_str() == "-" {
+            make_stdout_private();
             return write(snapshot, io::stdout()).await;
         }
         to_file(snapshot, &args.file).await?;
@@ -102,6 +103,8 @@ async fn to_file(snapshot: PreparedSnapshot, path: &Path) -> Result<(), CliError
     }
     let mut interrupts = interrupt::signals()?;
     let new = NewFile::create(path).and_then(NewFile::with_old_mode).map_err(failed())?;
+    // It has the password hashes.
+    make_private(new.file()).map_err(failed())?;
     interrupts.or_end(write(snapshot, new.file().try_clone().map_err(failed())?)).await?;
     new.publish().map_err(failed())
 }

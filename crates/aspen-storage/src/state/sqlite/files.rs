@@ -7,6 +7,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,10 +65,11 @@ impl Files {
         self.snapshots().join(format!("incoming-{number}"))
     }
 
-    /// Creates the directories.
+    /// Creates the directories. They are private, so the modes of their files do not matter.
     pub(super) fn create(&self) -> Result<(), StateError> {
         let snapshots = self.snapshots();
-        fs::create_dir_all(&snapshots).map_err(|error| from_io(&snapshots, &error))?;
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&snapshots);
+        created.map_err(|error| from_io(&snapshots, &error))?;
         sync_parent(&snapshots)?;
         sync_parent(&self.dir)
     }
