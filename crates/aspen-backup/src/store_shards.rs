@@ -27,6 +27,7 @@ pub struct StoreShards {
     pub(crate) etcd: Option<Arc<StoreShards>>,
     pub(crate) cluster: Option<Arc<dyn Cluster>>,
     pub(crate) selection: Selection,
+    pub(crate) allows_unprotected_etcd: bool,
     pub(crate) backup_rate: Rate,
 }
 
@@ -52,6 +53,7 @@ impl StoreShards {
             etcd: None,
             cluster: None,
             selection: Selection::All,
+            allows_unprotected_etcd: false,
             backup_rate: Rate::Adaptive,
         }
     }
@@ -77,6 +79,13 @@ impl StoreShards {
     #[must_use]
     pub fn restoring_only_etcd(self) -> Self {
         Self { selection: Selection::Etcd, ..self }
+    }
+
+    /// Lets a restore load the etcd keyspace of a backup without credentials while authentication
+    /// is off. By default it refuses, because those keys may have needed a password.
+    #[must_use]
+    pub fn allowing_unprotected_etcd(self) -> Self {
+        Self { allows_unprotected_etcd: true, ..self }
     }
 
     /// Sets how fast backups read. By default, they yield to the store's clients, unless

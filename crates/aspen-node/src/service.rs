@@ -20,6 +20,7 @@ use aspen_core::{
 };
 use async_trait::async_trait;
 
+use self::access::protected_groups::GuardedRequests;
 use self::cross_shard::all_shards_sql::AllShardsSql;
 pub(crate) use self::data::not_here;
 use self::data::stranded_watches::StrandedWatches;
@@ -52,7 +53,7 @@ impl Service {
         }
     }
 
-    /// Answers a read from memory, if nothing is in its way. Every ticket has the right to read.
+    /// Answers a read from memory, if nothing is in its way. The caller must be an admin.
     pub(crate) fn read_now(&self, id: GroupId, request: &ReadRequest) -> Option<ReadReply> {
         self.read_now_for(self.core.endpoint, id, request)
     }
@@ -92,7 +93,9 @@ impl Service {
         requests: Vec<ClientRequest>,
     ) -> Vec<ClientResponse> {
         self.wait_until_checked().await;
+        let mut guarded = GuardedRequests::among(caller, &requests);
         if let [ClientRequest::Read { group, request }] = &requests[..]
+            && guarded.is_empty()
             && let Some(reply) = self.read_now_for(caller.endpoint, *group, request)
         {
             return vec![ClientResponse::Read(Ok(reply))];
@@ -102,16 +105,14 @@ impl Service {
         let timer = self.slow_log.time(&requests);
         let mut batch = data::Batch::default();
         let mut others = Vec::new();
+        let mut refused = guarded.refuse(&self.core, who).await;
         let mut checks = data::checks::BatchChecks::new(&self.core, caller);
-        let who = || (!self.core.directory.is_node(caller.endpoint)).then(|| who.to_owned());
+        let sender = || (!self.core.directory.is_node(caller.endpoint)).then(|| who.to_owned());
         for (position, request) in requests.into_iter().enumerate() {
-            let permitted = access::rights::check(
-                &checks.registry,
-                &self.core.audit,
-                who,
-                caller.rights,
-                request,
-            );
+            let permitted = match refused.remove(&position) {
+                Some(refusal) => Err(refusal),
+                None => access::rights::check(&self.core.audit, sender, caller.rights, request),
+            };
             let request = match permitted.and_then(|request| checks.check(position, request)) {
                 Ok(request) => request,
                 Err(refusal) => {
@@ -144,6 +145,9 @@ impl Service {
             responses = timer.timeline.scope(batch.run(self, caller, others)) => responses,
         };
         checks.recheck(&mut responses);
+        for (position, refusal) in guarded.refuse(&self.core, who).await {
+            responses[position] = refusal;
+        }
         self.core.counters.requests.record(began, &responses);
         self.core.counters.foreground.record(caller.endpoint, served, began);
         responses

@@ -16,3 +16,5 @@ mod restore;
 mod site_loss;
 mod snapshot;
 mod stalled_client;
+mod tickets;
+mod web_pages;

@@ -15,6 +15,10 @@ use crate::{BackupError, StoreShards};
 /// that wait, so that no request admitted under the earlier rules sees a restored key.
 const ADMITTED_REQUESTS_END_AFTER: Duration = Duration::from_secs(8);
 
+const UNKNOWN_PROTECTION: &str = "the backup has no credentials, and its etcd keys may have needed \
+    a password, so nothing was restored; enable etcd's authentication first, or run `aspen \
+    restore --allow-unprotected-etcd` if they needed none";
+
 /// The credentials that belong to the restored parts of a backup.
 pub(super) struct Protection {
     cluster: Option<Arc<dyn Cluster>>,
@@ -54,6 +58,9 @@ impl Protection {
                               authentication first, or restore the whole keyspace";
                 return Err(InvalidRequest::new(detail).into());
             }
+            if saved.is_none() && !is_protected && !store.allows_unprotected_etcd {
+                return Err(InvalidRequest::new(UNKNOWN_PROTECTION).into());
+            }
             notice = describe(saved.map(|_| &credentials), own.as_deref());
         }
         if credentials == Credentials::default() {
@@ -79,11 +86,6 @@ impl Protection {
 fn describe(saved: Option<&Credentials>, own: Option<&Credentials>) -> Option<&'static str> {
     let is_protected = own.is_some_and(Credentials::protects_etcd);
     match (saved, own) {
-        (None, None) => Some("the backup has no etcd users; only those of this cluster apply"),
-        (None, _) if !is_protected => Some(
-            "the etcd keyspace is unprotected: the backup has no credentials, and authentication \
-             is off. If it was on, add the users again and run `etcdctl auth enable`",
-        ),
         _ if is_protected && !saved.is_some_and(Credentials::protects_etcd) => {
             Some("this cluster keeps its own etcd users and roles, and authentication stays on")
         }

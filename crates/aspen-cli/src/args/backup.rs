@@ -14,7 +14,8 @@ use super::parse_duration;
 pub(crate) const EXAMPLES: &str = "\
 Examples:
   aspen backup /backups                  create a timestamped file in the directory
-  aspen backup - | ssh host 'cat > b'    stream to another machine
+  aspen backup - | ssh host 'umask 077; cat > b'
+                                         stream to another machine
   aspen backup --follow /backups/live    back up every change continuously
   aspen backup s3://bucket/nightly/      use object storage, set up by the AWS_ variables
   aspen backup inspect b                 verify a backup and show its contents
@@ -102,6 +103,10 @@ pub(crate) struct RestoreArgs {
     /// Restore only the etcd keyspace and its users. The cluster may contain other keys.
     #[arg(long, conflicts_with_all = ["collection", "give_up"])]
     pub(crate) etcd: bool,
+    /// Restore an etcd keyspace without a password, although the backup does not show whether it
+    /// needed one. This applies to backups without credentials.
+    #[arg(long, conflicts_with_all = ["collection", "give_up"])]
+    pub(crate) allow_unprotected_etcd: bool,
     /// Abandon an interrupted restore and reopen the cluster. Data that was already restored is
     /// kept.
     #[arg(long, conflicts_with_all = ["from", "above", "at", "prefix", "collection"])]

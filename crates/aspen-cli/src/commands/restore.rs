@@ -36,6 +36,9 @@ pub(super) async fn run(
     let request = request(&args, namespace)?;
     let (moment, progress) = (request.moment.clone(), request.progress.clone());
     let mut store = if args.etcd { store.restoring_only_etcd() } else { store };
+    if args.allow_unprotected_etcd {
+        store = store.allowing_unprotected_etcd();
+    }
     let source = if from.as_os_str() == "-" {
         RestoreSource::Stream(Box::new(std::io::stdin()))
     } else {

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aspen_core::codec::CodecError;
+use aspen_core::request::credentials::Credentials;
 use aspen_core::{GroupId, NodeId, NodeRecord, Operation, Value};
 use aspen_sharding::{ShardPlacement, Topology};
 use bytes::Bytes;
@@ -41,6 +42,11 @@ pub(crate) struct GatewayRecord {
 }
 
 impl EtcdRegistry {
+    /// Returns whether etcd's authentication is enabled.
+    pub(crate) fn is_protected(&self) -> bool {
+        Credentials { etcd_auth: self.auth.clone(), tickets: Vec::new() }.protects_etcd()
+    }
+
     /// Adds an entry whose key follows [`PREFIX`]. Returns `None` if it is not understood.
     pub(super) fn take(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
         match std::str::from_utf8(key).ok()?.split('/').collect::<Vec<_>>()[..] {

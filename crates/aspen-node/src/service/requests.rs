@@ -28,11 +28,11 @@ use aspen_core::request::upgrade::{
 use aspen_core::request::watch::QueuePolls;
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError, RequestSpec};
 use aspen_core::runtime::boxed;
-use aspen_core::{Caller, ErrorKind, KeyRange, ReadError, Rights, codec, runtime};
+use aspen_core::{Caller, ErrorKind, GroupId, KeyRange, ReadError, Rights, codec, runtime};
 
 use super::access::named_ticket::NamedTicket;
 use super::access::scope::Touches;
-use super::access::{credentials, rights, tickets};
+use super::access::{credentials, protected_groups, rights, tickets};
 use super::cluster::{replication, transfers};
 use super::cross_shard::all_shards_sql;
 use super::data::{backup, checks};
@@ -140,8 +140,11 @@ async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>
 ) -> EncodedResponse {
     let began = runtime::now();
     let responding = async {
-        let request = authorize(core, ticket, caller, request)?;
+        let request: R = authorize(core, ticket, caller, request)?;
         admit(core, R::SPEC).await?;
+        if let Some(group) = request.leader_of().filter(|group| *group == GroupId::ETCD) {
+            protected_groups::check(core, caller, group, R::SPEC.rights == Rights::Read).await?;
+        }
         let response = handle(request).await.map_err(|error| locate(core, error))?;
         codec::encode(&response)
             .map_err(|error| RequestError::new(ErrorKind::Bug, error.to_string()).maybe_applied())

@@ -15,7 +15,7 @@ use crate::registry::{Registry, registration};
 const DATA: GroupId = GroupId::shard(ShardId::new(0));
 
 fn check(held: Rights, request: ClientRequest) -> Result<ClientRequest, ClientResponse> {
-    rights::check(&Registry::default(), &Default::default(), || None, held, request)
+    rights::check(&Default::default(), || None, held, request)
 }
 
 fn propose(group: GroupId) -> ClientRequest {
@@ -135,16 +135,4 @@ fn an_id_is_one_nodes_for_ever() {
 fn a_copied_directory_is_found_out() {
     let error = decide(&registry(), &record(4, 2)).unwrap_err();
     assert!(error.contains("node 2") && error.contains("copied"), "{error}");
-}
-
-#[test]
-fn only_admins_read_a_registry_that_can_hold_password_hashes() {
-    let read = || ClientRequest::Sql { group: GroupId::META, request: SqlRequest::new("SELECT 1") };
-    check(Rights::Read, read()).unwrap();
-    let mut registry = Registry::default();
-    let topology = Topology::founding(ShardCount::ONE, &[NodeId::new(1)].into()).unwrap();
-    registry.etcd.topology = Some(topology.into());
-    let allows =
-        |held| rights::check(&registry, &Default::default(), || None, held, read()).is_ok();
-    assert!(allows(Rights::Admin) && !allows(Rights::Write));
 }

@@ -115,7 +115,7 @@ fn refuses_incomplete_restores(cluster: &ProcessCluster) {
     crate::released::unpack("da86474-etcd-backups.tar.gz", cluster.directory());
     std::fs::remove_dir_all(&live).unwrap();
     std::fs::rename(cluster.directory().join("continuous"), &live).unwrap();
-    with("nothing was restored", refusal("restore")).unwrap();
+    with("not empty", refusal("restore --allow-unprotected-etcd")).unwrap();
     let part = format!("restore {}/etcd", live.display());
     with("name its parent", run(cluster, &part).unwrap_err()).unwrap();
     std::fs::remove_dir_all(live.join("etcd")).unwrap();

@@ -109,7 +109,7 @@ async fn process_a_backup_without_protection_never_removes_that_of_the_target() 
     let contents = run(admin, &format!("backup inspect {dir}/omitted")).unwrap();
     with("credentials: omitted", with("namespace app/: shop/orders", contents).unwrap()).unwrap();
 
-    let (target, [_]) = cluster("").await;
+    let (target, [unprotected]) = cluster("").await;
     for nothing in ["--prefix typo", "--etcd --prefix typo", "--namespace app/ --collection shop"] {
         with(
             "the backup",
@@ -117,9 +117,16 @@ async fn process_a_backup_without_protection_never_removes_that_of_the_target() 
         )
         .unwrap();
     }
-    with("is unprotected", remarks(&target.ticket(), &format!("restore {dir}/omitted"))).unwrap();
-    let (target, [restored]) = cluster("").await;
-    enable_auth(restored);
-    with("stays on", remarks(&target.ticket(), &format!("restore {dir}/open"))).unwrap();
-    is_protected(restored).await;
+    let restore = |flags| run(&target.ticket(), &format!("restore {dir}/omitted{flags}"));
+    for flags in ["", " --etcd", " --etcd --prefix a"] {
+        with("may have needed a password", restore(flags).unwrap_err()).unwrap();
+    }
+    restore(" --allow-unprotected-etcd").unwrap();
+    assert_eq!(unprotected.all_keys().await[0].value, "secret");
+    for backup in ["open", "omitted"] {
+        let (target, [restored]) = cluster("").await;
+        enable_auth(restored);
+        with("stays on", remarks(&target.ticket(), &format!("restore {dir}/{backup}"))).unwrap();
+        is_protected(restored).await;
+    }
 }

@@ -60,7 +60,7 @@ pub(crate) async fn restore(
 }
 
 fn etcd_auth(registry: &Registry, saved: &Credentials) -> Result<Vec<Operation>, RequestError> {
-    let would_expose = credentials_of(registry).protects_etcd() && !saved.protects_etcd();
+    let would_expose = registry.etcd.is_protected() && !saved.protects_etcd();
     if would_expose || saved.etcd_auth.is_empty() || saved.etcd_auth == registry.etcd.auth {
         return Ok(Vec::new());
     }

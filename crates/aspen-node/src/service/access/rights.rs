@@ -6,27 +6,23 @@ use aspen_core::{
 };
 
 use crate::audit::AuditLog;
-use crate::registry::Registry;
 use crate::service::refusal::Refusal;
 
 /// Lets a request pass, or answers it with a denial. `who` is its sender in the audit log, or
 /// `None` for a node.
 pub(crate) fn check(
-    registry: &Registry,
     audit: &AuditLog,
     who: impl Fn() -> Option<String>,
     rights: Rights,
     request: ClientRequest,
 ) -> Result<ClientRequest, ClientResponse> {
-    // The registry can then hold the password hashes of etcd's users.
-    let is_secret = registry.etcd.topology.is_some() && request.group() == Some(GroupId::META);
-    let needed = if is_secret { Rights::Admin } else { needed(&request) };
+    let needed = needed(&request);
     if let Err(detail) = require(rights, needed) {
         audit.denied(&who().unwrap_or_default(), &detail);
         return Err(Refusal::Denied(detail).answer(&request));
     }
     let issues = matches!(request, ClientRequest::Control(ControlRequest::Ticket { .. }));
-    if (needed == Rights::Admin || issues)
+    if (needed == Rights::Admin || issues || request.group() == Some(GroupId::META))
         && let Some(who) = who()
     {
         match &request {

@@ -8,7 +8,7 @@
 //! | the etcd gateway | `etcd_replica` |
 //!
 //! When you add a check, decide for each of them whether it applies. Rights are checked first, in
-//! [`rights`].
+//! [`rights`] and [`protected_groups`](crate::service::access::protected_groups).
 
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ pub(crate) fn etcd_replica(core: &Core) -> Result<Arc<Group>, ReadError> {
 /// Checks the requests of one batch. The registry and the node's membership are read only once.
 pub(crate) struct BatchChecks<'a> {
     core: &'a Core,
-    pub(crate) registry: Arc<Registry>,
+    registry: Arc<Registry>,
     caller: Caller,
     rejection: Option<String>,
     disputes: DisputeGuard,
