@@ -10,7 +10,7 @@ use std::time::Duration;
 use aspen_core::GroupId;
 use aspen_core::request::health::GetTime;
 use aspen_core::request::{EncodedRequest, decode_response};
-use aspen_core::runtime::{self, Instant};
+use aspen_core::runtime::{self, BootInstant, Instant};
 use aspen_net::PeerAddress;
 use tokio::sync::Mutex;
 
@@ -36,7 +36,7 @@ pub(crate) struct ClusterClock {
 /// The result of a check.
 #[derive(Clone, Copy)]
 struct ClockComparison {
-    at: Instant,
+    at: BootInstant,
     wall_ms: u64,
     offset_ms: i64,
 }
@@ -44,7 +44,7 @@ struct ClockComparison {
 impl ClockComparison {
     /// Returns what the wall clock would show without its jump, if it has jumped since.
     fn without_jump(&self, wall_ms: u64) -> Option<u64> {
-        let elapsed_ms = u64::try_from(runtime::elapsed(self.at).as_millis()).ok()?;
+        let elapsed_ms = u64::try_from(self.at.elapsed().as_millis()).ok()?;
         Some(self.wall_ms.saturating_add(elapsed_ms))
             .filter(|it| it.abs_diff(wall_ms) > TOLERANCE_MS)
     }
@@ -60,7 +60,7 @@ impl ClusterClock {
         self.last.lock().map_or(wall_ms, |last| last.correct(wall_ms))
     }
 
-    /// Returns whether the wall clock was set, or the machine suspended, since the last check.
+    /// Returns whether the wall clock was set since the last check.
     pub(crate) fn has_jumped(&self) -> bool {
         self.last.lock().is_some_and(|last| last.without_jump(runtime::unix_time_ms()).is_some())
     }
@@ -76,7 +76,7 @@ impl Shared {
         }
         *checked = Some(runtime::now());
         // Taken first, so that a jump during the check is noticed afterwards.
-        let (at, wall_ms) = (runtime::now(), runtime::unix_time_ms());
+        let (at, wall_ms) = (BootInstant::now(), runtime::unix_time_ms());
         let is_alone = self.routes.peer_count() == 1;
         let Some(offset_ms) = self.smallest_offset_ms(peer, is_alone).await else { return };
         if is_alone && offset_ms != 0 {
@@ -123,10 +123,22 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_jump_of_the_wall_clock_does_not_move_the_corrected_time() {
-        let slow = ClockComparison { at: runtime::now(), wall_ms: 400_000, offset_ms: 600_000 };
+        let slow = ClockComparison { at: BootInstant::now(), wall_ms: 400_000, offset_ms: 600_000 };
         runtime::sleep(Duration::from_secs(5)).await;
         for wall_ms in [405_000, 1_005_000, 9_000_000, 0] {
             assert_eq!(slow.correct(wall_ms), 1_005_000);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_time_after_a_suspend_is_no_jump() {
+        runtime::replay(1, async {
+            let (at, wall_ms) = (BootInstant::now(), runtime::unix_time_ms());
+            let clock = ClusterClock::default();
+            *clock.last.lock() = Some(ClockComparison { at, wall_ms, offset_ms: 0 });
+            runtime::suspend_replay(Duration::from_secs(16));
+            assert_eq!((clock.now_ms(), clock.has_jumped()), (wall_ms + 16_000, false));
+        })
+        .await;
     }
 }

@@ -15,6 +15,7 @@ pub use tokio::time::Instant;
 use tokio::sync::mpsc;
 
 mod backoff;
+mod boot_instant;
 #[cfg(not(madsim))]
 mod real;
 #[cfg(madsim)]
@@ -23,6 +24,7 @@ mod waiting;
 mod worker_threads;
 
 pub use backoff::Backoff;
+pub use boot_instant::{BootInstant, was_suspended_within};
 pub use waiting::{wait_for, wait_until};
 pub use worker_threads::worker_threads;
 
@@ -33,7 +35,7 @@ use sim::backend;
 
 #[cfg(all(feature = "replay", not(madsim)))]
 #[doc(hidden)]
-pub use real::replay::{replay, skew_replay_clock};
+pub use real::replay::{replay, skew_replay_clock, suspend_replay};
 
 /// A channel that holds the latest value. Under simulation, waiters wake in arrival order; with
 /// tokio's own channel, the order differs between runs of the same seed.
@@ -92,7 +94,7 @@ pub async fn cooperate() {
     tokio::task::yield_now().await;
 }
 
-/// The monotonic clock.
+/// The monotonic clock. It stops while the machine is suspended, unlike [`BootInstant`].
 pub fn now() -> Instant {
     backend::now()
 }
@@ -103,7 +105,7 @@ pub fn elapsed(since: Instant) -> Duration {
     now().saturating_duration_since(since)
 }
 
-/// The wall clock, in milliseconds since the Unix epoch. Never used to decide correctness.
+/// The wall clock, in milliseconds since the Unix epoch. It may be wrong, and may jump.
 pub fn unix_time_ms() -> u64 {
     backend::unix_time_ms()
 }

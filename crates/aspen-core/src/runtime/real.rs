@@ -12,7 +12,9 @@ use super::{Elapsed, Instant};
 
 #[cfg(feature = "replay")]
 pub(super) mod replay;
+mod suspends;
 
+pub(super) use suspends::suspends;
 pub(super) use tokio::task::{spawn, spawn_blocking};
 pub(super) use tokio::time::{sleep, sleep_until};
 

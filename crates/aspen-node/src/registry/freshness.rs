@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::runtime::{self, Instant};
+use aspen_core::runtime::{self, BootInstant};
 use aspen_core::{GroupId, ReadError};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -28,7 +28,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(crate) struct Freshness {
     /// When the last successful confirmation began.
-    confirmed: Mutex<Option<Instant>>,
+    confirmed: Mutex<Option<BootInstant>>,
     wanted: Notify,
     advanced: Notify,
     /// Lets all requests that notice a change share one load.
@@ -37,7 +37,7 @@ pub(crate) struct Freshness {
 
 impl Freshness {
     fn is_within(&self, age: Duration) -> bool {
-        self.confirmed.lock().is_some_and(|at| runtime::now().saturating_duration_since(at) < age)
+        self.confirmed.lock().is_some_and(|at| at.elapsed() < age)
     }
 }
 
@@ -82,7 +82,7 @@ impl Core {
 
     /// Returns a registry that has every change from before the call.
     pub(crate) async fn confirmed_registry(&self) -> Result<Arc<Registry>, ReadError> {
-        let began = runtime::now();
+        let began = BootInstant::now();
         let revision = self.meta().read_revision_without_leader().await?;
         let registry = self.applied_registry().await;
         if registry.revision < revision {

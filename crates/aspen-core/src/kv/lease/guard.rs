@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::runtime::{self, Instant, watch};
+use crate::runtime::{self, BootInstant, watch};
 use crate::{Key, LeaseGrant, LeaseId, LeaseRevocation, Leases, WriteError};
 
 /// The number of keep-alives per TTL: two may be lost without harm.
@@ -17,7 +17,7 @@ const ATTEMPTS_PER_TTL: u32 = 12;
 /// The lease is held for its TTL from the moment that the last successful keep-alive was *sent*;
 /// the group keeps it at least that long. After that, another process may acquire the resource that
 /// the lease protects. A holder must therefore act only while [`LeaseGuard::is_held`] is true, and
-/// stop when [`LeaseGuard::lost`] returns.
+/// stop when [`LeaseGuard::lost`] returns. Time in which the machine is suspended counts.
 ///
 /// Dropping the guard stops the keep-alives, and the lease expires within its TTL. Use
 /// [`LeaseGuard::release`] to end it immediately.
@@ -48,7 +48,7 @@ pub struct LeaseGuard {
 }
 
 /// The time until which the lease is surely held; `None` once it is known to have ended.
-type HeldUntil = Option<Instant>;
+type HeldUntil = Option<BootInstant>;
 
 impl LeaseGuard {
     /// Grants a lease and begins to keep it alive.
@@ -60,7 +60,7 @@ impl LeaseGuard {
         lease: Option<LeaseId>,
         ttl_ms: u64,
     ) -> Result<Self, WriteError> {
-        let sent = runtime::now();
+        let sent = BootInstant::now();
         let granted = leases.grant(lease, ttl_ms).await?;
         Ok(Self::keep(leases, granted, sent))
     }
@@ -74,13 +74,13 @@ impl LeaseGuard {
         key: &Key,
         ttl_ms: u64,
     ) -> Result<Self, WriteError> {
-        let sent = runtime::now();
+        let sent = BootInstant::now();
         let granted = leases.grant_for(key, ttl_ms).await?;
         Ok(Self::keep(leases, granted, sent))
     }
 
     /// Keeps alive what was granted for a request that was sent at an instant.
-    fn keep(leases: Arc<dyn Leases>, granted: LeaseGrant, sent: Instant) -> Self {
+    fn keep(leases: Arc<dyn Leases>, granted: LeaseGrant, sent: BootInstant) -> Self {
         let ttl = Duration::from_millis(granted.ttl_ms);
         let (sender, held_until) = watch::channel(Some(sent + ttl));
         let task_handle = Arc::new(());
@@ -109,7 +109,7 @@ impl LeaseGuard {
     /// unreachable now. Returns zero once that guarantee has ended.
     pub fn remaining(&self) -> Duration {
         let until = *self.held_until.borrow();
-        until.map_or(Duration::ZERO, |until| until.saturating_duration_since(runtime::now()))
+        until.map_or(Duration::ZERO, |until| until.saturating_duration_since(BootInstant::now()))
     }
 
     /// Waits until the lease is no longer guaranteed to be held: either it has ended, or the
@@ -118,13 +118,13 @@ impl LeaseGuard {
         let mut changes = self.held_until.clone();
         loop {
             let now = *changes.borrow_and_update();
-            let Some(until) = now.filter(|until| runtime::now() < *until) else { return };
+            let Some(until) = now.filter(|until| BootInstant::now() < *until) else { return };
             tokio::select! {
                 biased;
                 changed = changes.changed() => if changed.is_err() {
-                    return runtime::sleep_until(until).await;
+                    return until.reached().await;
                 },
-                () = runtime::sleep_until(until) => {}
+                () = until.reached() => {}
             }
         }
     }
@@ -157,17 +157,17 @@ struct KeepAliveTask {
 impl KeepAliveTask {
     /// Keeps the lease alive until it is lost or the guard is dropped. `sent` is when the last
     /// successful request was sent. A lost lease stays lost, even if the group would extend it.
-    async fn run(self, mut sent: Instant, is_wanted: impl Fn() -> bool) {
+    async fn run(self, mut sent: BootInstant, is_wanted: impl Fn() -> bool) {
         let mut next = sent + self.ttl / KEEP_ALIVES_PER_TTL;
         loop {
             let held_until = sent + self.ttl;
-            runtime::sleep_until(next.min(held_until)).await;
-            let begun = runtime::now();
+            next.min(held_until).reached().await;
+            let begun = BootInstant::now();
             if begun >= held_until || !is_wanted() {
                 break;
             }
             let keep_alive = self.leases.keep_alive(vec![self.lease]);
-            match runtime::timeout(held_until - begun, keep_alive).await {
+            match runtime::timeout(held_until.saturating_duration_since(begun), keep_alive).await {
                 Ok(Ok(kept)) if kept.first().is_some_and(Option::is_some) => {
                     sent = begun;
                     next = sent + self.ttl / KEEP_ALIVES_PER_TTL;
@@ -176,7 +176,7 @@ impl KeepAliveTask {
                 Ok(Ok(_)) | Err(_) => break,
                 Ok(Err(error)) => {
                     tracing::debug!(lease = %self.lease, %error, "lease not kept alive yet");
-                    next = runtime::now() + self.ttl / ATTEMPTS_PER_TTL;
+                    next = BootInstant::now() + self.ttl / ATTEMPTS_PER_TTL;
                 }
             }
         }

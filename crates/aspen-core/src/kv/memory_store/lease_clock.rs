@@ -9,7 +9,7 @@ use parking_lot::MutexGuard;
 use super::leases::keys_of;
 use super::{Contents, MemoryStore, refused};
 use crate::expiry::KeyTtl;
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, BootInstant};
 use crate::{
     Access, Consistency, ExpiringLease, KeyRange, LeaseGrant, LeaseId, LeaseRevocation,
     LeaseStatus, Leases, Pins, READ_KEYS_MAX, ReadError, Reply, Revision, SCAN_BYTES_MAX,
@@ -19,7 +19,7 @@ use crate::{
 /// The deadlines of the leases that expire by the clock.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LeaseClock {
-    pub(super) deadlines: BTreeMap<LeaseId, Instant>,
+    pub(super) deadlines: BTreeMap<LeaseId, BootInstant>,
 }
 
 impl MemoryStore {
@@ -42,8 +42,9 @@ impl Contents {
         if self.leases.load_mark().is_some() {
             return;
         }
-        let now = runtime::now();
-        let due = |(lease, deadline): (&LeaseId, &Instant)| (*deadline <= now).then_some(*lease);
+        let now = BootInstant::now();
+        let due =
+            |(lease, deadline): (&LeaseId, &BootInstant)| (*deadline <= now).then_some(*lease);
         let due: Vec<LeaseId> = self.clock.deadlines.iter().filter_map(due).collect();
         for lease in due {
             if let Some(granted) = self.leases.granted.get(&lease) {
@@ -59,7 +60,7 @@ impl Contents {
 
     /// Gives a deadline to every new lease, and drops those of leases that have ended.
     pub(super) fn start_clocks(&mut self) {
-        let now = runtime::now();
+        let now = BootInstant::now();
         let Self { leases, clock, .. } = self;
         clock.deadlines.retain(|lease, _| leases.granted.contains_key(lease));
         for (lease, granted) in &leases.granted {
@@ -70,14 +71,14 @@ impl Contents {
 
     fn keep_alive(&mut self, lease: LeaseId) -> Option<u64> {
         let ttl_ms = lifetime_ms(self.leases.granted.get(&lease)?.ttl_ms);
-        self.clock.deadlines.insert(lease, runtime::now() + Duration::from_millis(ttl_ms));
+        self.clock.deadlines.insert(lease, BootInstant::now() + Duration::from_millis(ttl_ms));
         Some(ttl_ms)
     }
 
     fn status(&self, lease: LeaseId, with_keys: bool) -> Option<LeaseStatus> {
         let ttl_ms = lifetime_ms(self.leases.granted.get(&lease)?.ttl_ms);
         let deadline = self.clock.deadlines.get(&lease);
-        let remaining = deadline.map(|at| at.saturating_duration_since(runtime::now()));
+        let remaining = deadline.map(|at| at.saturating_duration_since(BootInstant::now()));
         let remaining_ms = remaining.map_or(ttl_ms, |left| left.as_millis() as u64);
         let mut keys = keys_of(&self.history.state_at(self.history.revision()), lease);
         let keys_attached = keys.len() as u64;

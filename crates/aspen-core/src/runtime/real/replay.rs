@@ -10,6 +10,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
+use crate::runtime::boot_instant::Suspends;
+
 thread_local! {
     static REPLAY: RefCell<Option<Replay>> = const { RefCell::new(None) };
 }
@@ -18,6 +20,7 @@ struct Replay {
     random: StdRng,
     start: Instant,
     wall_start: Duration,
+    suspends: Suspends,
 }
 
 /// The wall-clock time at which a replay begins, since the epoch: not close to zero, which programs
@@ -29,8 +32,8 @@ const START: Duration = Duration::from_secs(1_600_000_000);
 /// so that the wall clock shows the same in every run too. Other threads are not affected, and
 /// replays do not nest.
 pub async fn replay<T>(seed: u64, work: impl Future<Output = T>) -> T {
-    let replay =
-        Replay { random: StdRng::seed_from_u64(seed), start: Instant::now(), wall_start: START };
+    let (random, suspends) = (StdRng::seed_from_u64(seed), Suspends::default());
+    let replay = Replay { random, start: Instant::now(), wall_start: START, suspends };
     REPLAY.set(Some(replay));
     let _end = End;
     work.await
@@ -42,6 +45,16 @@ pub fn skew_replay_clock(ahead_ms: i64) {
     REPLAY.with_borrow_mut(|replay| {
         if let Some(replay) = replay {
             replay.wall_start = Duration::from_millis(start_ms);
+        }
+    });
+}
+
+/// Imitates a suspend in this thread's [`replay`]: time passes, but not for its timers.
+pub fn suspend_replay(duration: Duration) {
+    REPLAY.with_borrow_mut(|replay| {
+        if let Some(Replay { suspends, .. }) = replay {
+            *suspends =
+                Suspends { total: suspends.total + duration, noticed: Some(Instant::now()) };
         }
     });
 }
@@ -66,6 +79,13 @@ pub(super) fn fill_random(bytes: &mut [u8]) -> bool {
 /// The time since the epoch if this thread replays.
 pub(super) fn unix_time() -> Option<Duration> {
     REPLAY.with_borrow(|replay| {
-        replay.as_ref().map(|replay| replay.wall_start + replay.start.elapsed())
+        replay
+            .as_ref()
+            .map(|replay| replay.wall_start + replay.start.elapsed() + replay.suspends.total)
     })
+}
+
+/// The imitated suspends if this thread replays.
+pub(super) fn suspends() -> Option<Suspends> {
+    REPLAY.with_borrow(|replay| replay.as_ref().map(|replay| replay.suspends))
 }

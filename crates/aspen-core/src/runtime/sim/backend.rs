@@ -9,6 +9,7 @@ use madsim::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::blocking;
+use crate::runtime::boot_instant::Suspends;
 use crate::runtime::{Elapsed, JoinHandle};
 
 pub(in crate::runtime) use super::clock::{now, unix_time_ms};
@@ -32,6 +33,11 @@ pub(in crate::runtime) async fn timeout<F: Future>(
         output = future => Ok(output),
         () = sleep(duration) => Err(Elapsed),
     }
+}
+
+/// The clock of a simulated node continues while the node is paused.
+pub(in crate::runtime) fn suspends() -> Suspends {
+    Suspends::default()
 }
 
 pub(in crate::runtime) fn fill_random(bytes: &mut [u8]) {

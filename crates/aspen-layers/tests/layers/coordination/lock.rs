@@ -164,3 +164,21 @@ async fn others_see_the_holder_of_a_lock() {
     assert_eq!((holder.token, holder.identity), (guard.token(), identity));
     assert!(coordinator.lock("b").unwrap().try_lock().await.unwrap().is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_knows_after_a_suspend_that_its_lock_is_lost() {
+    runtime::replay(1, async {
+        let process = Process::default();
+        let guard = process.coordinator().lock("a").unwrap().lock().await.unwrap();
+        let suspend = async {
+            let_tasks_run().await;
+            runtime::suspend_replay(TTL);
+            assert!(!guard.is_held());
+        };
+        let lost = runtime::timeout(TTL / 4, guard.lost());
+        futures_util::future::join(lost, suspend).await.0.expect("a waiting holder is told");
+        let lock = process.other().coordinator().lock("a").unwrap();
+        assert!(lock.try_lock().await.unwrap().is_some());
+    })
+    .await;
+}
