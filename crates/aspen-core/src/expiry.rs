@@ -26,10 +26,9 @@ const _: () = assert!(LEASE_TTL_MS_MAX < 1 << TTL_BITS);
 pub enum Expiry {
     /// The key is permanent.
     Never,
-    /// After the store has run for this long, at least one second. It ignores wall clocks, and so
-    /// is never early.
+    /// After this long, at least one second, even if the store is stopped or restored meanwhile.
     After(Duration),
-    /// When the leader's wall clock reaches this time, even if the store was stopped meanwhile.
+    /// When the wall clocks of a majority of the key's replicas have reached this time.
     #[doc(alias = "expires_at")]
     At(SystemTime),
     /// The key keeps its expiry or lease. A new key is permanent.
@@ -126,7 +125,7 @@ impl KeyTtl {
                 AGED | (((served_ms << FRACTION_BITS) / ttl_ms) << TTL_BITS) | ttl_ms
             }
             Self::Whole(ttl_ms) | Self::Aged { ttl_ms, .. } => ttl_ms,
-            Self::Until(unix_ms) => UNTIL.saturating_add(unix_ms),
+            Self::Until(unix_ms) => UNTIL + unix_ms.min(EXPIRES_AT_MS_MAX),
         }
     }
 

@@ -22,7 +22,8 @@ use tokio::sync::mpsc;
 
 use crate::health::{leaderless, watchdog};
 use crate::leases::clock::LeaseKeeper;
-use crate::leases::ttl_clock;
+use crate::leases::write_needs::WriteNeeds;
+use crate::leases::{overdue, ttl_clock};
 use crate::membership::unfinished_change::joint_membership;
 use crate::metrics::heard;
 use crate::peers::snapshot_receiver::SnapshotReceiver;
@@ -63,8 +64,8 @@ impl Group {
         let (alive, while_alive) = mpsc::channel(1);
         runtime::spawn(crate::leases::expiry::run(leases.clone(), while_alive));
         Self {
-            proposer: Proposer::start(replica.clone()),
-            reader: Reader::start(replica.clone()),
+            proposer: Proposer::start(leases.clone()),
+            reader: Reader::start(leases.clone()),
             leases,
             _lease_expiry: alive,
             snapshots: SnapshotReceiver::default(),
@@ -92,10 +93,19 @@ impl Group {
         mut proposals: Vec<Proposal>,
     ) -> BoxFuture<'_, Vec<Result<Reply, WriteError>>> {
         proposals.iter_mut().for_each(|proposal| self.draw_lease(&mut proposal.command));
-        if ttl_clock::is_missing(&self.leases, &proposals) {
-            return Box::pin(ttl_clock::start_and_propose(&self.leases, &self.proposer, proposals));
+        let needs = WriteNeeds::of(proposals.iter().map(|proposal| &proposal.command));
+        if needs.are_met(&self.leases) {
+            return Box::pin(self.proposer.propose(proposals));
         }
-        Box::pin(self.proposer.propose(proposals))
+        Box::pin(async move {
+            if let Err(error) = needs.before(&self.leases).await {
+                return vec![Err(error); proposals.len()];
+            }
+            let results =
+                ttl_clock::start_and_propose(&self.leases, &self.proposer, proposals).await;
+            needs.after(&self.leases).await;
+            results
+        })
     }
 
     /// Replicates an extended command. `enabled` are the capabilities that the cluster has enabled.
@@ -115,8 +125,14 @@ impl Group {
         if let ExtendedCommand::UseLeaseReserve(command) = &mut proposal.command {
             self.draw_lease(command);
         }
+        let needs = WriteNeeds::of_extended(&proposal.command);
+        if !needs.are_met(&self.leases) {
+            Box::pin(needs.before(&self.leases)).await?;
+        }
         ttl_clock::start_for(&self.leases, &self.proposer, &proposal.command).await?;
-        self.proposer.propose_extended(proposal).await
+        let reply = self.proposer.propose_extended(proposal).await;
+        needs.after(&self.leases).await;
+        reply
     }
 
     pub(crate) fn proposals_in_flight(&self) -> usize {
@@ -262,11 +278,11 @@ impl Group {
         Box::pin(self.leases.aged_ttls(leases))
     }
 
-    /// Waits until a sole voter has deleted the keys whose `expires_at` has passed. The caller must
-    /// bound the wait.
+    /// Waits until a sole voter has deleted the keys that have expired, which even `Stale` reads
+    /// then miss. The caller must bound the wait.
     #[doc(hidden)]
     pub fn overdue_keys_deleted(&self) -> BoxFuture<'_, ()> {
-        Box::pin(ttl_clock::wait_for_overdue(&self.leases))
+        Box::pin(overdue::wait_until_deleted(&self.leases))
     }
 
     /// Keeps renewing leases until it is dropped, if this replica leads. Unlike the answer to a
@@ -278,7 +294,7 @@ impl Group {
 
     /// How many leases are in force; `None` when this replica does not lead.
     pub fn lease_count(&self) -> Option<usize> {
-        self.leases.with_deadlines(|deadlines| deadlines.count())
+        self.leases.count()
     }
 
     /// Returns the cross-shard transactions whose locks keep expired leases from ending. Empty if

@@ -123,6 +123,11 @@ impl LoadEntry {
         }
     }
 
+    /// Returns whether it is a key with a TTL of its own.
+    pub fn has_own_ttl(&self) -> bool {
+        matches!(self, Self::Put { entry, ttl_ms: Some(_) } if entry.lease.is_none())
+    }
+
     /// The revision of its last change.
     pub fn revision(&self) -> Revision {
         match self {

@@ -8,7 +8,7 @@
 //! * **Expiry is a committed command**: the leader's clock decides when to propose it, and no
 //!   replica deletes anything before it is applied. A new leader does not know what the old one has
 //!   promised, so it gives every shared lease its whole TTL again: a lease may live longer than its
-//!   TTL, never shorter. Private leases continue from the last checkpoint of the TTL clock.
+//!   TTL, never shorter. Private leases count real time, also between leaders.
 //! * A holder counts from when it *sent* its last successful keep-alive and stops before the TTL
 //!   has passed since; then no two holders overlap.
 

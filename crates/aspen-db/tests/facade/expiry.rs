@@ -13,7 +13,7 @@ fn now() -> SystemTime {
 }
 
 #[tokio::test]
-async fn served_time_survives_a_restart_and_a_resize() -> Result<()> {
+async fn a_ttl_continues_across_a_restart_a_resize_and_a_restore() -> Result<()> {
     let dir = tempfile::tempdir().unwrap();
     let db = Aspen::open(dir.path().join("data")).await?;
     let sent = runtime::now();
@@ -22,22 +22,28 @@ async fn served_time_survives_a_restart_and_a_resize() -> Result<()> {
     runtime::sleep(2 * SECOND).await;
     db.put_with("ttl", "v", Expiry::Keep).await?;
     db.put_with("login", "", now() + SECOND).await?;
-    let ceiling = db.ttl("ttl").await?.unwrap() + Duration::from_millis(10);
+    db.put_with("link", "", SECOND).await?;
+    db.backup(dir.path().join("early")).await?;
+    let ceiling = db.ttl("ttl").await?.unwrap() - SECOND + Duration::from_millis(10);
     db.close().await;
     runtime::sleep(SECOND).await;
 
     let db = Aspen::open(dir.path().join("data")).await?;
-    assert_eq!(db.get("login").await?, None);
+    assert_eq!((db.get("link").await?, db.get("login").await?), (None, None));
     assert!(db.ttl("ttl").await?.unwrap() <= ceiling);
     crate::resize(&db, 2).await?;
     let left = db.ttl("ttl").await?.unwrap();
     assert!((HOUR - (runtime::now() - sent)..=ceiling).contains(&left), "{left:?}");
 
     db.backup(dir.path().join("backup")).await?;
-    let (restored, began) = (Aspen::memory().await?, runtime::now());
+    let early = Aspen::memory().await?;
+    early.restore(dir.path().join("early")).await?;
+    assert!(early.put_if_absent_with("link", "new", HOUR).await?);
+    let restored = Aspen::memory().await?;
     restored.restore(dir.path().join("backup")).await?;
     assert_eq!(restored.get("ttl").await?.unwrap(), "v");
-    assert!(restored.ttl("ttl").await?.unwrap() >= HOUR - (runtime::now() - began));
+    let left = restored.ttl("ttl").await?.unwrap() + Duration::from_millis(5);
+    assert!((HOUR - (runtime::now() - sent)..=ceiling).contains(&left), "{left:?}");
     assert!(restored.ttl("dated").await?.unwrap() <= HOUR - 3 * SECOND);
     db.close().await;
     Ok(())

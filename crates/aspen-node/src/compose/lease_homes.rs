@@ -79,8 +79,8 @@ impl LeaseHomes for ShardLeaseHomes {
         }
     }
 
-    fn is_ttl_clock_enabled(&self) -> bool {
-        self.core.registry().enabled.contains(Capability::TTL_CLOCK)
+    fn is_enabled(&self, capability: Capability) -> bool {
+        self.core.registry().enabled.contains(capability)
     }
 
     fn has_moved(&self, group: GroupId) -> bool {

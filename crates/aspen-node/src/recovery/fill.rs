@@ -77,7 +77,9 @@ impl Fill<'_> {
 
     async fn copy(&self, source: &OfflineShard) -> Result<u64, StartError> {
         let leases = source.state.leases().await.map_err(source.failed())?;
-        let ttls: BTreeMap<_, _> = leases.into_iter().map(|(id, it)| (id, it.ttl_ms)).collect();
+        let clock = leases.iter().find(|(id, _)| *id == LeaseId::TTL_CLOCK).map(|(_, it)| *it);
+        let ttls: BTreeMap<_, _> =
+            leases.into_iter().map(|(id, it)| (id, it.exported_ttl_ms(clock))).collect();
         let (mut rest, mut unleased) = (Some(KeyRange::all()), 0);
         while let Some(page) = next_page(source, &mut rest).await? {
             let mut steps = BTreeMap::<GroupId, Vec<LoadEntry>>::new();

@@ -111,7 +111,8 @@ fn rpc_type(kind: MessageKind) -> RPCTypes {
         | MessageKind::ReadIndex
         | MessageKind::ReadIndexWithVote
         | MessageKind::ApplyRate
-        | MessageKind::Survey => RPCTypes::AppendEntries,
+        | MessageKind::Survey
+        | MessageKind::Time => RPCTypes::AppendEntries,
         MessageKind::SnapshotBegin
         | MessageKind::SnapshotAnyOrder
         | MessageKind::SnapshotChunk

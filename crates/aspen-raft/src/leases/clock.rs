@@ -13,20 +13,23 @@
 //! whether it has ended.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_core::expiry::KeyTtl;
-use aspen_core::runtime::{self, Instant, watch};
+use aspen_core::runtime::{self, BootInstant, Instant, watch};
 use aspen_core::{
     Access, KeyRange, LEASE_LIST_MAX, LEASE_TTL_MS_MIN, LeaseId, LeaseRequest, LeaseResponse,
     LeaseStatus, READ_KEYS_MAX, ReadError, SCAN_BYTES_MAX,
 };
-use aspen_storage::{LeaseNews, LeaseTerms, LeasedKeys, StateError};
+use aspen_storage::{LeaseChange, LeaseNews, LeaseTerms, LeasedKeys, StateError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::adapter::types::LeaderId;
-use crate::leases::deadlines::{KeepAliveOutcome, LeaseDeadlines};
+use crate::leases::deadlines::{KeepAliveOutcome, LeaseDeadlines, is_shared_or_mark};
+use crate::leases::group_time::GroupTime;
+use crate::leases::key_ttls::KeyTtls;
 use crate::leases::serving_time::ServingTime;
 use crate::leases::ttl_clock;
 use crate::reads::lock_wait::wait_for_earlier_locks;
@@ -37,29 +40,41 @@ use crate::replica::Replica;
 /// How often an unanswered keep-alive renews its leases.
 const HOLD_INTERVAL: Duration = Duration::from_millis(LEASE_TTL_MS_MIN / 5);
 
+/// The values of [`LeaseKeeper::key_due_ns`] without a term, and without keys.
+const UNKNOWN: u64 = 0;
+const NEVER: u64 = u64::MAX;
+
 /// The state of a group's leases at the replica that leads.
 pub(crate) struct LeaseKeeper {
     pub(crate) replica: Arc<Replica>,
     term: Mutex<Option<LeaderTerm>>,
     time: ServingTime,
+    created: BootInstant,
+    /// When the next key is due, since `created`. Requests check it without locking the term.
+    key_due_ns: AtomicU64,
     /// Separate from those of reads, so that a flood of reads does not crowd out renewals.
     rounds: ReadRounds,
     /// Held while changes are taken in, so that they stay in order.
     updating: tokio::sync::Mutex<()>,
     /// Held while a checkpoint is written, likewise.
     pub(super) checkpointing: tokio::sync::Mutex<()>,
+    /// Held while the voters' clocks are read for a write.
+    pub(super) reading_time: tokio::sync::Mutex<()>,
     /// Wakes requests that wait for a term to begin, or for the end of a lease to be certain.
     pub(crate) moved: watch::Sender<()>,
     /// Signals that leases are to be compared with their homes.
     pub(crate) unchecked: Notify,
-    /// Signals that a deadline has moved forward.
+    /// Signals that a shared lease may be due sooner.
     pub(crate) shortened: Notify,
+    /// Signals that a key may be due sooner.
+    pub(super) key_due: Notify,
 }
 
 /// The leases of one term as leader, once everything before the term is applied.
 struct LeaderTerm {
     leader: LeaderId,
     deadlines: LeaseDeadlines,
+    keys: KeyTtls,
     /// All leases must be loaded again: there were too many changes to report one by one.
     stale: bool,
 }
@@ -67,14 +82,24 @@ struct LeaderTerm {
 impl LeaseKeeper {
     /// A keeper of a replica that does not lead yet.
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
-        let moved = watch::Sender::new(());
-        let (term, updating, checkpointing) = Default::default();
-        let (time, unchecked, shortened) = (ServingTime::new(), Notify::new(), Notify::new());
-        let rounds = ReadRounds::start(replica.clone(), false);
-        Self { replica, term, time, rounds, updating, checkpointing, moved, unchecked, shortened }
+        Self {
+            term: Mutex::default(),
+            time: ServingTime::new(),
+            created: BootInstant::now(),
+            key_due_ns: AtomicU64::new(UNKNOWN),
+            rounds: ReadRounds::start(replica.clone(), false),
+            updating: tokio::sync::Mutex::default(),
+            checkpointing: tokio::sync::Mutex::default(),
+            reading_time: tokio::sync::Mutex::default(),
+            moved: watch::Sender::new(()),
+            unchecked: Notify::new(),
+            shortened: Notify::new(),
+            key_due: Notify::new(),
+            replica,
+        }
     }
 
-    /// The time by which deadlines are kept.
+    /// The time by which the deadlines of shared leases are kept.
     pub(crate) fn now(&self) -> Instant {
         self.time.now(&self.replica)
     }
@@ -87,20 +112,28 @@ impl LeaseKeeper {
     }
 
     /// Begins a term as leader, with the leases that were loaded for it.
-    pub(crate) fn begin(&self, leader: LeaderId, leases: Vec<(LeaseId, LeaseTerms)>) {
+    pub(super) fn begin(
+        &self,
+        leader: LeaderId,
+        leases: Vec<(LeaseId, LeaseTerms)>,
+        time: Option<GroupTime>,
+    ) {
+        let keys = KeyTtls::begin(&as_changes(&leases), time, BootInstant::now());
         let grace = Duration::from_millis(self.replica.options.election_ms_max);
         let deadlines = if runtime::planted("lease-expires-early") {
             LeaseDeadlines::begin(without_time(leases), self.now(), Duration::ZERO)
         } else {
             LeaseDeadlines::begin(leases, self.now(), grace)
         };
-        *self.term.lock() = Some(LeaderTerm { leader, deadlines, stale: false });
+        *self.term.lock() = Some(LeaderTerm { leader, deadlines, keys, stale: false });
+        self.with_keys(|_| ());
         self.moved.send_replace(());
     }
 
     /// Forgets all deadlines: this replica does not lead any more.
     pub(crate) fn end(&self) {
         *self.term.lock() = None;
+        self.key_due_ns.store(UNKNOWN, Ordering::Release);
         self.replica.state.lease_feed().ignore();
         self.moved.send_replace(());
     }
@@ -114,26 +147,49 @@ impl LeaseKeeper {
         self.term.lock().as_mut().map(|term| look(&mut term.deadlines))
     }
 
+    /// Like [`Self::with_deadlines`], for the private leases.
+    pub(super) fn with_keys<T>(&self, look: impl FnOnce(&mut KeyTtls) -> T) -> Option<T> {
+        let mut term = self.term.lock();
+        let keys = &mut term.as_mut()?.keys;
+        let found = look(keys);
+        let due = keys.first_due().map(|due| due.saturating_duration_since(self.created));
+        let due_ns = due.and_then(|due| u64::try_from(due.as_nanos()).ok()).unwrap_or(NEVER);
+        self.key_due_ns.store(due_ns, Ordering::Release);
+        Some(found)
+    }
+
+    /// Returns the current instant if this replica leads and a key may be due.
+    pub(crate) fn any_key_due(&self) -> Option<BootInstant> {
+        let due_ns = Some(self.key_due_ns.load(Ordering::Acquire)).filter(|it| *it != NEVER)?;
+        let (due, now) = (self.created + Duration::from_nanos(due_ns), BootInstant::now());
+        (due <= now && self.replica.is_leader()).then_some(now)
+    }
+
     /// Takes in which leases were granted or have ended since the last call. Everything that was
     /// acknowledged before this call is included.
     pub(crate) async fn update(&self) -> Result<(), StateError> {
         let _in_order = self.updating.lock().await;
-        let feed = self.replica.state.lease_feed();
-        let (news, now) = (feed.take(), self.now());
-        let stale = self.term.lock().as_mut().is_some_and(|term| {
-            match news {
-                LeaseNews::Everything => term.stale = true,
-                LeaseNews::Changes(changes) => term.deadlines.apply(changes, now),
+        match self.replica.state.lease_feed().take() {
+            LeaseNews::Everything => self.term.lock().iter_mut().for_each(|it| it.stale = true),
+            LeaseNews::Changes(changes) if changes.is_empty() => {}
+            LeaseNews::Changes(changes) => {
+                self.with_keys(|keys| keys.apply(&changes, BootInstant::now()));
+                if changes.iter().any(|(lease, _)| is_shared_or_mark(*lease)) {
+                    let now = self.now();
+                    self.with_deadlines(|deadlines| deadlines.apply(changes, now));
+                    self.shortened.notify_one();
+                }
             }
-            term.stale
-        });
-        if stale {
+        }
+        if self.term.lock().as_ref().is_some_and(|term| term.stale) {
             let leases = self.replica.timed_read(self.replica.state.leases()).await?;
+            self.with_keys(|keys| keys.load(&as_changes(&leases), BootInstant::now()));
             let now = self.now();
             if let Some(term) = self.term.lock().as_mut() {
                 term.deadlines.load(leases, now);
                 term.stale = false;
             }
+            self.shortened.notify_one();
         }
         if self.with_deadlines(|deadlines| deadlines.has_unchecked()) == Some(true) {
             self.unchecked.notify_one();
@@ -182,14 +238,26 @@ impl LeaseKeeper {
     ) -> Result<Vec<Option<u64>>, ReadError> {
         in_time(&self.replica, self.confirm_term()).await?;
         let is_enabled = ttl_clock::is_enabled(self);
-        let ttls = self.with_deadlines(|deadlines| {
-            let now = self.now();
-            let ttl_of = |lease| {
-                if is_enabled { deadlines.aged_ttl(lease, now) } else { deadlines.ttl_ms(lease) }
-            };
-            leases.iter().copied().map(ttl_of).collect()
+        self.ttls(leases, |keys, lease| {
+            if is_enabled { keys.aged_ttl(lease, BootInstant::now()) } else { keys.ttl_ms(lease) }
+        })
+    }
+
+    fn ttls(
+        &self,
+        leases: &[LeaseId],
+        of_key: impl Fn(&KeyTtls, LeaseId) -> Option<u64>,
+    ) -> Result<Vec<Option<u64>>, ReadError> {
+        let ttls = self.term.lock().as_ref().map(|term| {
+            let ttl_of = |id: &LeaseId| term.deadlines.ttl_ms(*id).or(of_key(&term.keys, *id));
+            leases.iter().map(ttl_of).collect()
         });
         ttls.ok_or_else(|| self.not_leader())
+    }
+
+    /// See [`crate::Group::lease_count`].
+    pub(crate) fn count(&self) -> Option<usize> {
+        self.term.lock().as_ref().map(|term| term.deadlines.count() + term.keys.count())
     }
 
     /// Confirms that this replica leads, and brings the deadlines up to date.
@@ -230,17 +298,13 @@ impl LeaseKeeper {
                 Ok(LeaseResponse::List { leases, more })
             }
             LeaseRequest::Ttls { leases } => {
-                let ttls = self.with_deadlines(|deadlines| {
-                    let ttl_of = |lease: &LeaseId| deadlines.ttl_ms(*lease);
-                    leases.iter().map(ttl_of).collect()
-                });
-                Ok(LeaseResponse::Ttls(ttls.ok_or_else(|| self.not_leader())?))
+                Ok(LeaseResponse::Ttls(self.ttls(&leases, KeyTtls::ttl_ms)?))
             }
         }
     }
 
     /// Waits until this replica, which leads, knows all leases of its term.
-    async fn wait_for_term(&self) -> Result<LeaderId, ReadError> {
+    pub(super) async fn wait_for_term(&self) -> Result<LeaderId, ReadError> {
         let mut moved = self.moved.subscribe();
         loop {
             let leader = leading(&self.replica).ok_or_else(|| self.not_leader())?;
@@ -282,9 +346,14 @@ impl LeaseKeeper {
     }
 
     fn renew(&self, leases: &[LeaseId], from: Instant) -> Option<Vec<KeepAliveOutcome>> {
-        self.with_deadlines(|deadlines| {
-            leases.iter().map(|lease| deadlines.keep_alive(*lease, from)).collect()
-        })
+        let renew = |lease: LeaseId| {
+            if lease.is_private() {
+                self.with_keys(|keys| keys.keep_alive(lease, BootInstant::now()))
+            } else {
+                self.with_deadlines(|deadlines| deadlines.keep_alive(lease, from))
+            }
+        };
+        leases.iter().copied().map(renew).collect()
     }
 
     /// Waits for the transactions over several shards that have been prepared: they may have been
@@ -308,15 +377,13 @@ impl LeaseKeeper {
         keys_max: usize,
     ) -> Result<Option<LeaseStatus>, ReadError> {
         // The copies of an ended lease should not wait for this disk.
-        if self.with_deadlines(|deadlines| deadlines.ttl_ms(lease)) == Some(None) {
+        if self.ttls(&[lease], KeyTtls::ttl_ms).is_ok_and(|ttls| ttls == [None]) {
             return Ok(None);
         }
         let Some(leased) = self.leased(lease, keys_max).await? else {
             return Ok(None);
         };
-        let now = self.now();
-        let remaining = self.with_deadlines(|deadlines| deadlines.remaining(lease, now));
-        let Some((ttl_ms, left)) = remaining.ok_or_else(|| self.not_leader())? else {
+        let Some((ttl_ms, left)) = self.remaining(lease).await? else {
             return Ok(None);
         };
         let mut bytes = 0;
@@ -325,13 +392,30 @@ impl LeaseKeeper {
             bytes += key.as_bytes().len();
             bytes <= SCAN_BYTES_MAX
         });
-        let [ttl_ms, remaining_ms] = match KeyTtl::decode(ttl_ms) {
-            until @ KeyTtl::Until(_) => [until.remaining_ms(runtime::unix_time_ms()); 2],
-            _ => [ttl_ms, u64::try_from(left.as_millis()).unwrap_or(u64::MAX)],
-        };
+        let remaining_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+        let is_dated = matches!(KeyTtl::decode(ttl_ms), KeyTtl::Until(_));
+        let ttl_ms = if is_dated { remaining_ms } else { ttl_ms };
         let keys_attached = leased.count as u64;
         Ok(Some(LeaseStatus { lease, ttl_ms, remaining_ms, keys_attached, keys }))
     }
+
+    /// Returns a lease's encoded TTL, and how long it has left.
+    async fn remaining(&self, lease: LeaseId) -> Result<Option<(u64, Duration)>, ReadError> {
+        let remaining = if lease.is_private() {
+            if self.with_keys(|keys| keys.lacks_time()) == Some(true) {
+                Box::pin(ttl_clock::read_time(self)).await?;
+            }
+            self.with_keys(|keys| keys.ttl_ms(lease).zip(keys.remaining(lease, BootInstant::now())))
+        } else {
+            let now = self.now();
+            self.with_deadlines(|deadlines| deadlines.remaining(lease, now))
+        };
+        remaining.ok_or_else(|| self.not_leader())
+    }
+}
+
+fn as_changes(leases: &[(LeaseId, LeaseTerms)]) -> Vec<LeaseChange> {
+    leases.iter().map(|(lease, terms)| (*lease, Some(*terms))).collect()
 }
 
 fn ttl_of(kept: KeepAliveOutcome) -> Option<u64> {
@@ -341,7 +425,7 @@ fn ttl_of(kept: KeepAliveOutcome) -> Option<u64> {
     }
 }
 
-fn stopped() -> ReadError {
+pub(super) fn stopped() -> ReadError {
     ReadError::Unavailable("the group has stopped".into())
 }
 

@@ -1,18 +1,13 @@
-//! Deadlines of leases in one term of a leader. No clock is read here.
-
-mod key_ttls;
+//! Deadlines of shared leases in one term of a leader. No clock is read here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use aspen_core::expiry::KeyTtl;
 use aspen_core::runtime::Instant;
 use aspen_core::{ExpiringLease, LeaseId, LoadId};
 use aspen_storage::{LeaseChange, LeaseTerms};
 
-use self::key_ttls::KeyTtls;
-
-/// Every lease with its deadline. The mark of a load is none: it ends with the load.
+/// Every shared lease with its deadline. The mark of a load is none: it ends with the load.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseDeadlines {
     leases: BTreeMap<LeaseId, HeldLease>,
@@ -26,7 +21,6 @@ pub(crate) struct LeaseDeadlines {
     /// The mark of the load that has closed the shard.
     mark: Option<(LeaseId, LeaseTerms)>,
     cutover: Option<Cutover>,
-    keys: KeyTtls,
 }
 
 /// A shard that was serving is closed by a resize, or by a restore that has loaded nothing yet. If
@@ -66,23 +60,23 @@ pub(crate) enum KeepAliveOutcome {
     Gone,
 }
 
+pub(super) fn is_shared_or_mark(lease: LeaseId) -> bool {
+    !lease.is_private() || LoadId::is_mark(lease)
+}
+
 impl LeaseDeadlines {
-    /// Starts a term. Private leases continue from the last checkpoint. Shared ones get their whole
-    /// TTL and `grace`, in which their holders can find the new leader.
+    /// Starts a term. Leases get their whole TTL and `grace`, in which their holders can find the
+    /// new leader.
     pub(crate) fn begin(leases: Vec<(LeaseId, LeaseTerms)>, now: Instant, grace: Duration) -> Self {
-        let mut deadlines = Self { keys: KeyTtls::resume(&leases, now), ..Self::default() };
-        let changes = leases.into_iter().map(|(lease, terms)| (lease, Some(terms)));
-        let (private, shared) = changes.partition(|(lease, _)| lease.is_private());
-        deadlines.apply(private, now);
-        deadlines.apply(shared, now + grace);
+        let mut deadlines = Self::default();
+        deadlines.load(leases, now + grace);
         deadlines.unchecked.values_mut().for_each(|check| *check = HomeCheck::Late);
         deadlines
     }
 
-    /// Records leases that were granted or have ended.
+    /// Records leases that were granted or have ended. It ignores those that are private.
     pub(crate) fn apply(&mut self, mut changes: Vec<LeaseChange>, now: Instant) {
-        let clock = changes.extract_if(.., |(lease, _)| *lease == LeaseId::TTL_CLOCK);
-        self.keys.has_clock |= clock.count() > 0;
+        changes.retain(|(lease, _)| is_shared_or_mark(*lease));
         let was_serving = self.mark.is_none() && !self.leases.is_empty();
         let mark_before = self.mark;
         let is_new = |(lease, terms): &LeaseChange| {
@@ -124,30 +118,20 @@ impl LeaseDeadlines {
     }
 
     fn granted(&mut self, lease: LeaseId, terms: LeaseTerms, now: Instant) {
-        if let Some(held) = self.leases.get_mut(&lease)
-            && (held.terms == terms || terms.deadline_ms().is_some())
-        {
-            held.terms = terms;
-            return self.keys.note_recorded(lease, held);
+        if self.leases.get(&lease).is_some_and(|held| held.terms == terms) {
+            return;
         }
-        let mut held =
-            HeldLease { terms, deadline: self.keys.deadline(terms, now), promised: None };
+        let deadline = now + Duration::from_millis(terms.ttl_ms);
+        let mut held = HeldLease { terms, deadline, promised: None };
         let reopening = self.cutover.filter(|cutover| terms.grant <= cutover.last_grant);
         if let Some((before, cutover)) = self.remove(lease).zip(reopening) {
             // Holders could not send keep-alives while the shard was closed.
             let closed = now.saturating_duration_since(cutover.since);
-            let extension = if lease.is_private() { Duration::ZERO } else { closed };
-            held = HeldLease { terms, deadline: before.deadline + extension, ..before };
+            held = HeldLease { terms, deadline: before.deadline + closed, ..before };
         }
         self.leases.insert(lease, held);
-        if !matches!(terms.ttl(), KeyTtl::Until(_)) {
-            self.by_deadline.insert((held.deadline, lease));
-        }
-        if lease.is_private() {
-            self.keys.insert(lease, terms);
-        } else {
-            self.unchecked.entry(lease).or_insert(HomeCheck::Prompt);
-        }
+        self.by_deadline.insert((held.deadline, lease));
+        self.unchecked.entry(lease).or_insert(HomeCheck::Prompt);
     }
 
     fn remove(&mut self, lease: LeaseId) -> Option<HeldLease> {
@@ -155,10 +139,12 @@ impl LeaseDeadlines {
         self.by_deadline.remove(&(held.deadline, lease));
         self.ending.remove(&lease);
         self.unchecked.remove(&lease);
-        if lease.is_private() {
-            self.keys.remove(lease, held.terms);
-        }
         Some(held)
+    }
+
+    /// Returns whether a restore or a resize has closed the shard.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.mark.is_some()
     }
 
     /// Returns whether a restore has closed the shard.
@@ -200,17 +186,11 @@ impl LeaseDeadlines {
         if self.ending.contains(&lease) {
             return KeepAliveOutcome::Ending;
         }
-        if let KeyTtl::Until(_) = held.terms.ttl() {
-            return KeepAliveOutcome::Gone;
-        }
         let deadline = from + Duration::from_millis(held.terms.ttl_ms);
         if deadline > held.deadline {
             self.by_deadline.remove(&(held.deadline, lease));
             self.by_deadline.insert((deadline, lease));
             held.deadline = deadline;
-            if lease.is_private() {
-                self.keys.unrecorded.insert(lease);
-            }
         }
         held.promised = held.promised.max(Some(deadline));
         KeepAliveOutcome::Alive(held.terms.ttl_ms)
@@ -281,13 +261,10 @@ impl LeaseDeadlines {
         self.leases.len()
     }
 
-    /// Leases above an id that are not private, at most `count_max`, and whether there are more.
+    /// Leases above an id, at most `count_max`, and whether there are more.
     pub(crate) fn list(&self, after: LeaseId, count_max: usize) -> (Vec<LeaseId>, bool) {
         let first = LeaseId::new(after.get().saturating_add(1));
-        if first.is_private() {
-            return (Vec::new(), false);
-        }
-        let mut rest = self.leases.range(first..LeaseId::PRIVATE_FIRST).map(|(lease, _)| *lease);
+        let mut rest = self.leases.range(first..).map(|(lease, _)| *lease);
         let leases = rest.by_ref().take(count_max).collect();
         (leases, rest.next().is_some())
     }

@@ -1,15 +1,16 @@
-//! Task that expires leases while this replica leads.
+//! Task that expires shared leases while this replica leads.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::runtime::BootInstant;
 use aspen_core::{
     Access, Command, EXPIRE_LEASES_MAX, ExpiringLease, LEASE_KEYS_MAX, Proposal, ReadError, Reply,
     TransactionId, runtime,
 };
 use aspen_storage::state::apply::ExtendedProposal;
-use futures_util::future::join3;
+use futures_util::future::join4;
 use futures_util::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
@@ -20,23 +21,20 @@ use crate::adapter::types::LeaderId;
 use crate::health::standing::doubts_links;
 use crate::leases::clock::LeaseKeeper;
 use crate::leases::copies::follow_homes;
-use crate::leases::ttl_clock;
+use crate::leases::{key_expiry, key_ttls, ttl_clock};
 use crate::reads::read_index::local_index;
 use crate::reads::reader::in_time;
 use crate::replica::Replica;
 use crate::writes::proposer::encode_batch;
 
 /// How long to wait before a failed step is tried again.
-const TRY_AGAIN: Duration = Duration::from_millis(100);
+pub(super) const TRY_AGAIN: Duration = Duration::from_millis(100);
 
 /// How long a lease lives on while its home cannot be asked.
 pub(super) const HOME_ASKED_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// How often to look whether a shard that is closed has been opened.
 const LOOK_FOR_OPENING: Duration = Duration::from_secs(1);
-
-/// How often the wall clock is read while keys wait for it, because it can jump.
-const WALL_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How many leases are asked about at a time.
 pub(super) const HOMES_ASKED_MAX: usize = 64;
@@ -100,7 +98,8 @@ async fn serve(keeper: &LeaseKeeper, leader: LeaderId) {
             step(keeper, leader).await;
         }
     };
-    join3(expiring, follow_homes(keeper), ttl_clock::keep(keeper, leader)).await;
+    let keys = key_expiry::run(keeper, leader);
+    join4(expiring, keys, follow_homes(keeper), ttl_clock::keep(keeper, leader)).await;
 }
 
 /// Loads all leases once everything before this term is applied.
@@ -109,7 +108,9 @@ async fn begin(keeper: &LeaseKeeper, leader: LeaderId) -> Result<(), ReadError> 
     confirm(replica).await?;
     replica.state.lease_feed().listen();
     let leases = replica.timed_read(replica.state.leases()).await?;
-    keeper.begin(leader, leases);
+    let has_keys = leases.iter().any(|(lease, _)| key_ttls::is_of_key(*lease));
+    let time = if has_keys { Some(ttl_clock::ask_time(keeper).await?) } else { None };
+    keeper.begin(leader, leases, time);
     Ok(())
 }
 
@@ -143,25 +144,19 @@ async fn step(keeper: &LeaseKeeper, leader: LeaderId) {
     }
     if keeper.with_deadlines(|deadlines| deadlines.is_being_restored()) == Some(true) {
         // Nor during a restore, which may stay unfinished for long. Its end changes the mark.
-        return keeper.replica.state.lease_feed().fed().await;
+        return keeper.shortened.notified().await;
     }
     let now = keeper.now();
-    let next = keeper.with_deadlines(|deadlines| {
-        let by_ttl = deadlines.next(now).map(|next| next.saturating_duration_since(now));
-        let by_wall_clock = deadlines.next_by_wall_clock(runtime::unix_time_ms());
-        by_wall_clock.map(|next| next.min(WALL_CLOCK_INTERVAL)).into_iter().chain(by_ttl).min()
-    });
-    if next.flatten() != Some(Duration::ZERO) {
-        return wait(keeper, next.flatten()).await;
+    let next = keeper.with_deadlines(|deadlines| deadlines.next(now)).flatten();
+    let next = next.map(|next| next.saturating_duration_since(now));
+    if next != Some(Duration::ZERO) {
+        return wait(keeper, next).await;
     }
     if !keeper.replica.vitals.space.has_room_for_expiry() || !may_expire(&keeper.replica).await {
         return runtime::sleep(TRY_AGAIN).await;
     }
     let now = now.min(keeper.now());
-    let due = keeper.with_deadlines(|deadlines| {
-        deadlines.follow_wall_clock(runtime::unix_time_ms());
-        deadlines.take_due(now, EXPIRE_LEASES_MAX)
-    });
+    let due = keeper.with_deadlines(|deadlines| deadlines.take_due(now, EXPIRE_LEASES_MAX));
     let due = ended_at_home(keeper, due.unwrap_or_default()).await;
     if !due.is_empty() {
         expire(keeper, leader, due).await;
@@ -178,9 +173,7 @@ async fn ended_at_home(keeper: &LeaseKeeper, due: Vec<ExpiringLease>) -> Vec<Exp
         runtime::sleep(TRY_AGAIN).await;
         return Vec::new();
     };
-    let is_own = |due: &ExpiringLease| {
-        due.lease.is_private() || homes.is_home(group, due.lease) == Some(true)
-    };
+    let is_own = |due: &ExpiringLease| homes.is_home(group, due.lease) == Some(true);
     let (own, others): (Vec<_>, Vec<_>) = due.into_iter().partition(is_own);
     if !own.is_empty() {
         return own;
@@ -217,22 +210,19 @@ async fn ended_at_home(keeper: &LeaseKeeper, due: Vec<ExpiringLease>) -> Vec<Exp
 
 /// Waits until the next deadline, or for changes of leases.
 async fn wait(keeper: &LeaseKeeper, next: Option<Duration>) {
-    let fed = keeper.replica.state.lease_feed().fed();
+    let shortened = keeper.shortened.notified();
     match next {
-        Some(next) => tokio::select! {
-            biased;
-            () = fed => {}
-            () = keeper.shortened.notified() => {}
-            () = runtime::sleep(next) => {}
-        },
-        None => fed.await,
+        Some(next) => drop(runtime::timeout(next, shortened).await),
+        None => shortened.await,
     }
 }
 
 /// Proposes the end of leases, in this term and no other, and takes in the outcome.
 async fn expire(keeper: &LeaseKeeper, leader: LeaderId, leases: Vec<ExpiringLease>) {
     match propose(keeper, leader, leases).await {
-        Ok(()) => {
+        // Keys are locked for a moment, or all had ended already.
+        Ok(0) => runtime::sleep(TRY_AGAIN).await,
+        Ok(_) => {
             // Those that have ended are reported by now; others are proposed again.
             if let Err(error) = keeper.update().await {
                 tracing::warn!(group = %keeper.replica.group, %error, "failed to read leases");
@@ -246,22 +236,19 @@ async fn expire(keeper: &LeaseKeeper, leader: LeaderId, leases: Vec<ExpiringLeas
     }
 }
 
-async fn propose(
+/// Returns how many of the leases have ended.
+pub(super) async fn propose(
     keeper: &LeaseKeeper,
     leader: LeaderId,
     leases: Vec<ExpiringLease>,
-) -> Result<(), String> {
+) -> Result<u64, String> {
     let command = Command::ExpireLeases { leases };
     let proposals = vec![Proposal { session: None, command }];
     match write_in_term(keeper, leader, proposals, Vec::new()).await? {
-        // Keys are locked for a moment, or all had ended already.
-        Some(Reply::LeasesExpired { leases: 0, .. }) => {
-            Err("none of the leases can be expired".to_owned())
-        }
         Some(Reply::LeasesExpired { leases, keys, revision }) => {
             let group = keeper.replica.group;
             tracing::debug!(%group, leases, keys, %revision, "leases expired");
-            Ok(())
+            Ok(leases)
         }
         other => Err(format!("unexpected reply: {other:?}")),
     }
@@ -290,7 +277,9 @@ pub(super) async fn write_in_term(
 pub(crate) async fn blocking_transactions(keeper: &LeaseKeeper) -> BTreeSet<TransactionId> {
     let (state, mut keys_left) = (&keeper.replica.state, LEASE_KEYS_MAX);
     let mut blocking = BTreeSet::new();
-    for lease in keeper.with_deadlines(|it| it.ending()).unwrap_or_default() {
+    let shared = keeper.with_deadlines(|it| it.ending()).unwrap_or_default();
+    let private = keeper.with_keys(|keys| keys.due(BootInstant::now(), EXPIRE_LEASES_MAX));
+    for lease in shared.into_iter().chain(private.into_iter().flatten().map(|due| due.lease)) {
         if keys_left == 0 || state.prepared_transactions() == 0 {
             break;
         }

@@ -6,6 +6,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use aspen_core::capability::Capability;
 use aspen_core::{GroupId, LeaseId};
 use async_trait::async_trait;
 
@@ -29,8 +30,8 @@ pub trait LeaseHomes: Send + Sync {
         Ok(None)
     }
 
-    /// Returns whether the cluster has enabled the capability `ttl-clock`.
-    fn is_ttl_clock_enabled(&self) -> bool {
+    /// Returns whether the cluster has enabled a capability.
+    fn is_enabled(&self, _capability: Capability) -> bool {
         false
     }
 

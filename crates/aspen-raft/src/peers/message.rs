@@ -49,6 +49,8 @@ pub(crate) enum MessageKind {
     /// The bytes of entries per second that a lagging follower asks for → nothing. Versions before
     /// 0.1.4 reject it.
     ApplyRate = 16,
+    /// Nothing → the wall clock in Unix milliseconds. Versions before 0.2.0 reject it.
+    Time = 17,
 }
 
 impl TryFrom<u8> for MessageKind {
@@ -71,6 +73,7 @@ impl TryFrom<u8> for MessageKind {
             Self::ReadIndexWithVote,
             Self::Survey,
             Self::ApplyRate,
+            Self::Time,
         ];
         let found = known.into_iter().find(|known| *known as u8 == kind);
         found.ok_or_else(|| Malformed(format!("unknown message kind {kind}")))
@@ -304,7 +307,7 @@ mod tests {
     fn kinds_keep_their_numbers() {
         let kinds: Vec<u8> =
             (0..=255).filter(|kind| MessageKind::try_from(*kind).is_ok()).collect();
-        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16]);
+        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17]);
         assert_eq!(MessageKind::try_from(1).unwrap(), MessageKind::Append);
         assert_eq!(MessageKind::try_from(5).unwrap(), MessageKind::ReadIndex);
         assert_eq!(MessageKind::try_from(8).unwrap(), MessageKind::SnapshotFinish);

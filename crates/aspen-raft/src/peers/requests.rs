@@ -42,7 +42,7 @@ pub(crate) async fn handle(
 ) -> HandlerResult<Bytes> {
     let Replica { durability, vitals, options, .. } = &*group.replica;
     let kind = MessageKind::try_from(request.kind).map_err(malformed)?;
-    if kind == MessageKind::Survey {
+    if matches!(kind, MessageKind::Survey | MessageKind::Time) {
         return answer(group, from, kind, &request.payload).await;
     }
     if durability.is_stalled() {
@@ -90,10 +90,10 @@ async fn answer(
         MessageKind::TransferLeader => reply(&transfer(group, from, decode(payload)?).await?),
         MessageKind::ReadIndex => {
             let ReadIndexMessage { lease } = decode(payload)?;
-            reply(&answer_read_index(replica, from, lease, None).await)
+            reply(&answer_read_index(&group.leases, from, lease, None).await)
         }
         MessageKind::ReadIndexWithVote => {
-            reply(&answer_read_index(replica, from, false, Some(decode(payload)?)).await)
+            reply(&answer_read_index(&group.leases, from, false, Some(decode(payload)?)).await)
         }
         MessageKind::SnapshotBegin => reply(&begin_snapshot(group, from, decode(payload)?).await?),
         MessageKind::SnapshotAnyOrder => {
@@ -102,6 +102,7 @@ async fn answer(
         MessageKind::SnapshotChunk => reply(&group.snapshots.chunk(decode(payload)?).await?),
         MessageKind::SnapshotFinish => reply(&install(group, from, decode(payload)?).await?),
         MessageKind::Survey => reply(&survey::answer(replica, decode(payload)?).await),
+        MessageKind::Time => decode(payload).and_then(|()| reply(&runtime::unix_time_ms())),
         MessageKind::ApplyRate => {
             throttle::limit(replica, from, decode(payload)?);
             reply(&())

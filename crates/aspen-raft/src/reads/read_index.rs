@@ -8,6 +8,8 @@ use openraft::errors::{LinearizableReadError, QuorumNotEnough, RaftError};
 use openraft::{LinearizerOption, ReadPolicy};
 
 use crate::adapter::types::TypeConfig;
+use crate::leases::clock::LeaseKeeper;
+use crate::leases::overdue;
 use crate::peers::message::{
     self, AppendMessage, FollowerState, MessageKind, ReadIndexMessage, ReadIndexReply,
 };
@@ -39,7 +41,10 @@ pub(crate) async fn local_index(
         // A lease that lapsed, or that a fresh leader does not have yet, costs a round after all.
         let trusted = LinearizerOption::new(Some(replica.options.trusted_lease()), false);
         let trusted = trusted.with_wait_timeout(Duration::ZERO);
-        if let Ok(linearizer) = replica.raft.get_read_linearizer(trusted).await {
+        // openraft's clock stops during a suspend, in which another leader may have been elected.
+        if let Ok(linearizer) = replica.raft.get_read_linearizer(trusted).await
+            && !runtime::was_suspended_within(replica.options.trusted_lease())
+        {
             return Ok(linearizer.read_log_id().index());
         }
     }
@@ -167,11 +172,12 @@ fn unreachable_leader(leader: NodeId, error: &TransportError) -> ReadError {
 
 /// Answers a follower that asks for the read index.
 pub(crate) async fn answer_read_index(
-    replica: &Replica,
+    leases: &LeaseKeeper,
     from: NodeId,
     lease: bool,
     state: Option<FollowerState>,
 ) -> ReadIndexReply {
+    let replica = &*leases.replica;
     // The follower checks for locks in its own state, and does not report which it meets.
     if replica.state.prepared_transactions() > 0 {
         replica.lock_contended.notify_one();
@@ -180,6 +186,10 @@ pub(crate) async fn answer_read_index(
         return ReadIndexReply::NoQuorum(format!(
             "{from} is not allowed to serve reads: {problem}"
         ));
+    }
+    // Only the leader knows which keys have expired.
+    if let Err(ReadError::Unavailable(detail)) = overdue::catch_up(leases).await {
+        return ReadIndexReply::NoQuorum(detail);
     }
     match local_index(replica, lease, state.map(|state| (from, state))).await {
         Ok(index) => {

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use aspen_core::memory::RequestMemory;
+use aspen_core::runtime::BootInstant;
 use aspen_core::trace::{Stage, Timeline};
 use aspen_core::{
     Access, Consistency, KeyRange, PartsReply, PartsRequest, Projection, ReadConflict, ReadError,
@@ -17,6 +18,8 @@ use aspen_core::{
 use aspen_storage::ShardedSql;
 
 use super::{parts, sole_member};
+use crate::leases::clock::LeaseKeeper;
+use crate::leases::overdue;
 use crate::reads::key_reads::{self, ReadResults, compacted_meanwhile, past};
 use crate::reads::lagging::{NEWEST_LAG_MAX, REVISION_LAG_MAX, unless_lagging};
 use crate::reads::lock_wait::{clean_range, respects_locks, wait_for_earlier_locks};
@@ -29,16 +32,18 @@ const SCAN_TRIES: u32 = 8;
 /// Entry point for reads of one group.
 pub(crate) struct Reader {
     replica: Arc<Replica>,
+    leases: Arc<LeaseKeeper>,
     linearizable: ReadRounds,
     lease: ReadRounds,
     sql: ShardedSql,
 }
 
 impl Reader {
-    pub(crate) fn start(replica: Arc<Replica>) -> Self {
+    pub(crate) fn start(leases: Arc<LeaseKeeper>) -> Self {
+        let replica = leases.replica.clone();
         let linearizable = ReadRounds::start(replica.clone(), false);
         let lease = ReadRounds::start(replica.clone(), true);
-        Self { replica, linearizable, lease, sql: ShardedSql::default() }
+        Self { replica, leases, linearizable, lease, sql: ShardedSql::default() }
     }
 
     /// Reads at once, if that needs no round and no I/O, and succeeds.
@@ -52,12 +57,40 @@ impl Reader {
             Consistency::AtRevision(_) => {}
         }
         request.validate().ok()?;
+        let due = self.leases.any_key_due().filter(|_| is_current(consistency));
+        due.is_none_or(|now| overdue::is_caught_up(&self.leases, now)).then_some(())?;
         let at = key_reads::revision_now(replica, &request.keys, consistency).ok()?;
-        replica.state.read_in_memory(&request.keys, at)
+        let reply = replica.state.read_in_memory(&request.keys, at)?;
+        due.is_none_or(|now| overdue::is_live(&self.leases, &reply, now)).then_some(reply)
     }
 
     /// Returns one result per request, in order. Each waits for the round that it needs.
     pub(crate) async fn read(&self, requests: Vec<ReadRequest>) -> ReadResults {
+        match self.leases.any_key_due() {
+            Some(now) => Box::pin(self.read_unexpired(requests, now)).await,
+            None => self.read_once(requests).await,
+        }
+    }
+
+    /// Reads again after the deletion, if a key that was found is due at `now`.
+    async fn read_unexpired(&self, requests: Vec<ReadRequest>, now: BootInstant) -> ReadResults {
+        let current: Vec<bool> = requests.iter().map(|it| is_current(it.consistency)).collect();
+        let results = self.read_once(requests.clone()).await;
+        let checked = results.iter().zip(&current).filter(|(_, is_current)| **is_current);
+        let mut replies = checked.filter_map(|(result, _)| result.as_ref().ok());
+        if replies.all(|reply| overdue::is_live(&self.leases, reply, now)) {
+            return results;
+        }
+        // After a failure, only the reads of expired keys fail.
+        let _ = overdue::catch_up_to(&self.leases, now).await;
+        let check = |(result, is_current): (Result<ReadReply, ReadError>, bool)| match result {
+            Ok(reply) if is_current => overdue::check(&self.leases, &reply, now).map(|()| reply),
+            other => other,
+        };
+        self.read_once(requests).await.into_iter().zip(current).map(check).collect()
+    }
+
+    async fn read_once(&self, requests: Vec<ReadRequest>) -> ReadResults {
         if let Err(error) = self.replica.check_storage() {
             return vec![Err(error); requests.len()];
         }
@@ -196,11 +229,24 @@ impl Reader {
     /// The revision after a ReadIndex round.
     pub(crate) async fn read_revision(&self) -> Result<Revision, ReadError> {
         self.linearizable.confirm().await?;
+        if self.replica.group.shard_id().is_some() {
+            overdue::catch_up(&self.leases).await?;
+        }
         Ok(self.replica.state.revision())
     }
 
-    /// Waits for the rounds that the requests need.
+    /// Waits for the rounds that the requests need, and for the deletion of expired keys.
     async fn run_rounds(&self, needed: NeededRounds) -> RoundOutcomes {
+        let mut outcomes = self.confirm_all(needed).await;
+        let is_confirmed = (needed.linearizable && outcomes.linearizable.is_ok())
+            || (needed.lease && outcomes.lease.is_ok());
+        if is_confirmed && let Err(error) = overdue::catch_up(&self.leases).await {
+            (outcomes.linearizable, outcomes.lease) = (Err(error.clone()), Err(error));
+        }
+        outcomes
+    }
+
+    async fn confirm_all(&self, needed: NeededRounds) -> RoundOutcomes {
         // These reads see what has been applied here.
         if needed.stale || needed.future {
             self.replica.watch_interest.renew();
@@ -271,8 +317,13 @@ impl Reader {
     }
 }
 
+/// Returns whether a read is of the current state, as opposed to a past one.
+fn is_current(consistency: Consistency) -> bool {
+    matches!(consistency, Consistency::Linearizable | Consistency::Lease)
+}
+
 /// The rounds that a set of read requests needs.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 struct NeededRounds {
     linearizable: bool,
     lease: bool,

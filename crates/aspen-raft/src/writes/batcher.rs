@@ -14,6 +14,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::adapter::types::{EncodedBatch, Replies, TypeConfig};
 use crate::flow::throttle;
+use crate::leases::clock::LeaseKeeper;
+use crate::leases::ttl_clock;
 use crate::pacer::Pacer;
 use crate::replica::Replica;
 use crate::writes::entry_timelines::EntryTimelines;
@@ -106,7 +108,11 @@ impl Batcher {
     }
 
     /// Runs until every sender of the queue is dropped, and all proposals are answered.
-    pub(crate) async fn run(mut self, mut queue: mpsc::Receiver<WaitingProposals>) {
+    pub(crate) async fn run(
+        mut self,
+        leases: Arc<LeaseKeeper>,
+        mut queue: mpsc::Receiver<WaitingProposals>,
+    ) {
         let replica = self.replica.clone();
         let mut entries = FuturesUnordered::new();
         let mut pacer = Pacer::new(EAGER_ENTRIES, replica.options.batches_in_flight_max);
@@ -141,7 +147,7 @@ impl Batcher {
                     let Some((batch, size)) = self.gather() else { continue };
                     let began = self.gathered_at;
                     let finished = move |is_applied: bool| (size, is_applied.then_some(began));
-                    entries.push(carry_out(replica.clone(), batch).map(finished));
+                    entries.push(carry_out(leases.clone(), batch).map(finished));
                 }
             }
         }
@@ -229,7 +235,8 @@ impl Batcher {
 }
 
 /// Replicates one batch and answers every caller that waits for it. Returns whether it was applied.
-async fn carry_out(replica: Arc<Replica>, mut batch: Vec<WaitingProposals>) -> bool {
+async fn carry_out(leases: Arc<LeaseKeeper>, mut batch: Vec<WaitingProposals>) -> bool {
+    let replica = &*leases.replica;
     // Callers must be in the order of the replies, and those to extended proposals come last.
     // Replicas look for a dispute only at the very end of an entry.
     if batch.iter().any(|waiting| waiting.extended.is_some()) {
@@ -247,12 +254,13 @@ async fn carry_out(replica: Arc<Replica>, mut batch: Vec<WaitingProposals>) -> b
         timelines.extend(waiting.timeline);
         callers.push(BatchCaller { count, answer: waiting.answer, _permit: waiting.permit });
     }
+    extended.extend(ttl_clock::start_of_ttls(&leases, &proposals, &extended));
     let expected = proposals.len() + extended.len();
     let replies = match encode_batch(proposals, extended) {
         Ok(batch) => {
-            throttle::charge(&replica, batch.bytes.len());
+            throttle::charge(replica, batch.bytes.len());
             let batch = EncodedBatch { timelines: EntryTimelines::new(timelines), ..batch };
-            replicate(&replica, batch).await.and_then(|replies| check(replies, expected))
+            replicate(replica, batch).await.and_then(|replies| check(replies, expected))
         }
         Err(error) => Err(error),
     };

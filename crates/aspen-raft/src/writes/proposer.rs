@@ -17,6 +17,7 @@ use aspen_storage::state::apply::{ExtendedProposal, LogBatch};
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::leases::clock::LeaseKeeper;
 use crate::replica::Replica;
 use crate::writes::batcher::Batcher;
 use crate::writes::in_flight::{InFlight, InFlightPermit};
@@ -33,11 +34,12 @@ pub(crate) struct Proposer {
 
 impl Proposer {
     /// Starts the group's batching task; it ends when the proposer is dropped.
-    pub(crate) fn start(replica: Arc<Replica>) -> Self {
+    pub(crate) fn start(leases: Arc<LeaseKeeper>) -> Self {
+        let replica = leases.replica.clone();
         let in_flight = InFlight::new(replica.options.operations_in_flight_max);
         // Every waiting call holds at least one proposal, so the count bounds the queue.
         let (queue, receiver) = mpsc::channel(replica.options.operations_in_flight_max);
-        runtime::spawn(Batcher::new(replica.clone()).run(receiver));
+        runtime::spawn(Batcher::new(replica.clone()).run(leases, receiver));
         Self { replica, queue, in_flight }
     }
 

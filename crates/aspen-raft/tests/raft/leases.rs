@@ -306,7 +306,7 @@ async fn remaining_ms(cluster: &Cluster, lease: LeaseId) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_clean_restart_keeps_the_served_time_and_counts_no_other() {
+async fn a_clean_restart_keeps_the_served_time_while_the_wall_clock_stands_still() {
     let mut cluster = Cluster::new(1, options()).await;
     let lease = start_countdown(&cluster).await;
     for served_ms in [300, 5_000, 300] {

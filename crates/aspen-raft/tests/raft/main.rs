@@ -18,6 +18,7 @@ mod faults;
 mod flow;
 mod full_disk;
 mod joint;
+mod key_ttls;
 mod leases;
 mod load;
 mod locks;

@@ -36,6 +36,31 @@ impl LeaseTerms {
         }
     }
 
+    /// Returns the Unix time in milliseconds at which the TTL clock showed zero, if these are the
+    /// clock's terms and they have a date.
+    pub fn epoch_ms(self) -> Option<i64> {
+        self.deadline_ms().filter(|unix_ms| *unix_ms > 0)?.checked_signed_diff(self.ttl_ms)
+    }
+
+    /// Returns the `ttl_ms` for a copy of the lease in another store. `clock` is the group's TTL
+    /// clock. A key's own TTL becomes the time at which it ends, if that is known.
+    pub fn exported_ttl_ms(self, clock: Option<Self>) -> u64 {
+        match self.deadline_ms().zip(clock.and_then(Self::epoch_ms)) {
+            Some((deadline_ms, epoch_ms)) => {
+                KeyTtl::Until(deadline_ms.saturating_add_signed(epoch_ms)).encode()
+            }
+            None => self.ttl_ms,
+        }
+    }
+
+    /// Returns whether the lease is a key's own TTL that has no recorded deadline.
+    fn is_unstarted(self, lease: LeaseId) -> bool {
+        lease.is_private()
+            && !LoadId::is_mark(lease)
+            && self.deadline_ms().is_none()
+            && !matches!(self.ttl(), KeyTtl::Until(_))
+    }
+
     /// Returns whether the grant number is impossible after `grants` grants.
     pub(crate) fn is_beyond(self, grants: u64) -> bool {
         (grants..REMAINING).contains(&self.grant)
@@ -60,6 +85,8 @@ pub type LeaseChange = (LeaseId, Option<LeaseTerms>);
 pub struct LeaseTable {
     granted: BTreeMap<LeaseId, Lease>,
     grants: u64,
+    /// The keys' own TTLs that have no recorded deadline. It is derived from `granted`.
+    unstarted: BTreeSet<LeaseId>,
     /// Leases that were granted or have ended since the last [`LeaseTable::take_changes`].
     changed: BTreeSet<LeaseId>,
     /// The TTLs of those that have ended since the last [`LeaseTable::take_ended`].
@@ -89,7 +116,16 @@ impl LeaseTable {
     /// The table of a group after `grants` grants, before its keys are counted.
     pub fn load(grants: u64, leases: impl IntoIterator<Item = (LeaseId, LeaseTerms)>) -> Self {
         let granted = leases.into_iter().map(|(lease, terms)| (lease, Lease { terms, keys: 0 }));
-        Self { granted: granted.collect(), grants, ..Self::default() }
+        let granted: BTreeMap<_, _> = granted.collect();
+        let unstarted = granted.iter().filter(|(lease, it)| it.terms.is_unstarted(**lease));
+        let unstarted = unstarted.map(|(lease, _)| *lease).collect();
+        Self { granted, grants, unstarted, ..Self::default() }
+    }
+
+    /// Returns [`LeaseTerms::exported_ttl_ms`] of a lease that is in force.
+    pub(crate) fn exported_ttl_ms(&self, lease: LeaseId) -> Option<u64> {
+        let terms = |lease| self.granted.get(&lease).map(|granted| granted.terms);
+        Some(terms(lease)?.exported_ttl_ms(terms(LeaseId::TTL_CLOCK)))
     }
 
     /// How many leases the group has ever granted.
@@ -112,6 +148,9 @@ impl LeaseTable {
             _ => LeaseTerms { grant: self.grants, ttl_ms },
         };
         self.grants += 1;
+        if terms.is_unstarted(lease) {
+            self.unstarted.insert(lease);
+        }
         self.granted.insert(lease, Lease { terms, keys: 0 });
         self.changed.insert(lease);
     }
@@ -129,9 +168,11 @@ impl LeaseTable {
 
     /// Ends a lease.
     pub(super) fn end(&mut self, lease: LeaseId) {
-        if let Some(ended) = self.granted.remove(&lease) {
+        if let Some(ttl_ms) = self.exported_ttl_ms(lease) {
+            self.granted.remove(&lease);
+            self.unstarted.remove(&lease);
             self.changed.insert(lease);
-            self.ended.push((lease, ended.terms.ttl_ms));
+            self.ended.push((lease, ttl_ms));
         }
     }
 
@@ -165,10 +206,23 @@ impl LeaseTable {
         self.changed.insert(LeaseId::TTL_CLOCK);
     }
 
+    /// Sets and dates the TTL clock, and lets every TTL that has no deadline count from there.
+    pub(super) fn start_ttls(&mut self, clock_ms: u64, unix_ms: u64) {
+        self.set_ttl_clock(clock_ms);
+        self.set_deadline(LeaseId::TTL_CLOCK, unix_ms);
+        for lease in std::mem::take(&mut self.unstarted) {
+            let ttl_ms = self.granted.get(&lease).map_or(0, |it| it.terms.ttl().remaining_ms(0));
+            // The clock was rounded down.
+            self.set_deadline(lease, clock_ms.saturating_add(ttl_ms + 1));
+        }
+    }
+
     /// Records the deadline of a private lease that is in force. It never moves to an earlier time.
+    /// For the TTL clock itself, it is the Unix time at which the clock showed its value.
     pub(super) fn set_deadline(&mut self, lease: LeaseId, deadline_ms: u64) {
         if let Some(granted) = self.granted.get_mut(&lease) {
             granted.terms.grant = granted.terms.grant.max(DEADLINE | deadline_ms);
+            self.unstarted.remove(&lease);
             self.changed.insert(lease);
         }
     }

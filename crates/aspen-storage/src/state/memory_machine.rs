@@ -218,7 +218,7 @@ impl StateMachine for MemoryStateMachine {
 
     async fn granted_ttls(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, StateError> {
         let state = self.handle.state()?;
-        let in_force = |lease| Some(state.tables.group().leases.get(lease)?.terms.ttl_ms);
+        let in_force = |lease: &LeaseId| state.tables.group().leases.exported_ttl_ms(*lease);
         Ok(leases.iter().map(|it| in_force(it).or(state.ended_ttls.get(it).copied())).collect())
     }
 

@@ -102,7 +102,8 @@ async fn process_a_missing_shard_is_filled_from_the_older_generation() {
         if let Some(lease) = entry.filter(|it| it.value == value("old")).map(|it| it.lease.unwrap())
         {
             let shard = client.shard_for_key(&key(number)).await.unwrap();
-            assert_eq!(shard.ttls(vec![lease]).await.unwrap(), [Some(TTL_MS)]);
+            let left_ms = shard.time_to_live(lease, false).await.unwrap().unwrap().remaining_ms;
+            assert!((TTL_MS / 2..=TTL_MS).contains(&left_ms), "{left_ms}");
         }
         let written = client.set(key(number), value("after")).await.unwrap().revision.get();
         assert!((5_000..6_000).contains(&(written - highest.get())), "{written}");

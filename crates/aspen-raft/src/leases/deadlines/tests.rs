@@ -112,10 +112,10 @@ fn left_ms(deadlines: &LeaseDeadlines, id: u64, now: Instant) -> u128 {
 #[test]
 fn a_failed_cutover_or_a_refused_restore_does_not_renew_leases_but_a_restore_does() {
     let own = LeaseId::PRIVATE_FIRST.get();
-    for (load, loaded, shared_ms, own_ms) in [
-        (LoadId::of_resize(1), None, 4_000, 3_000),
-        (LoadId::new(1), None, 4_000, 3_000),
-        (LoadId::new(1), Some(granted(9, 4)), 10_000, 10_000),
+    for (load, loaded, shared_ms) in [
+        (LoadId::of_resize(1), None, 4_000),
+        (LoadId::new(1), None, 4_000),
+        (LoadId::new(1), Some(granted(9, 4)), 10_000),
     ] {
         let (start, mut deadlines) = (runtime::now(), LeaseDeadlines::default());
         deadlines.apply(vec![granted(1, 0), granted(2, 1), granted(own, 2)], start);
@@ -125,7 +125,7 @@ fn a_failed_cutover_or_a_refused_restore_does_not_renew_leases_but_a_restore_doe
         let reopened = vec![granted(1, 4), granted(2, 7), granted(own, 6), (load.mark(), None)];
         let now = start + ms(7_000);
         deadlines.apply(reopened, now);
-        assert_eq!([1, 2, own].map(|id| left_ms(&deadlines, id, now)), [shared_ms, 10_000, own_ms]);
+        assert_eq!([1, 2].map(|id| left_ms(&deadlines, id, now)), [shared_ms, 10_000]);
     }
 }
 
@@ -150,21 +150,4 @@ fn a_copy_follows_its_home_but_keeps_its_own_promises() {
     }
     assert_eq!([1, 2].map(|id| left_ms(&deadlines, id, start)), [500, 10_000]);
     assert_eq!(due(&mut deadlines, start + ms(500)), [1]);
-}
-
-#[test]
-fn a_deadline_is_recorded_once_unless_it_is_renewed() {
-    let (start, own) = (runtime::now(), LeaseId::PRIVATE_FIRST);
-    let leases = vec![lease(own.get(), 0, 5_000), lease(LeaseId::TTL_CLOCK.get(), 0, 700)];
-    let mut deadlines = LeaseDeadlines::begin(leases, start, ms(3_000));
-    assert_eq!(deadlines.checkpoint(start, 10), Some((700, vec![(own, 5_701)])));
-    let recorded = |at_ms: u64| vec![(own, Some(lease(0, (1 << 63) | at_ms, 5_000).1))];
-    let later = start + ms(100);
-    deadlines.keep_alive(own, later);
-    deadlines.apply(recorded(5_701), later);
-    assert_eq!(deadlines.checkpoint(later, 10), Some((800, vec![(own, 5_801)])));
-    deadlines.apply(recorded(5_801), later);
-    assert_eq!(deadlines.checkpoint(later, 10), Some((800, vec![])));
-    deadlines.apply(vec![(own, None)], later);
-    assert!(!deadlines.needs_checkpoints());
 }

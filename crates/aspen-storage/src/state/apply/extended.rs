@@ -56,9 +56,10 @@ pub enum ExtendedCommand {
     StartTtlClock,
     /// Sets the TTL clock, and responds like `Barrier`. Only a leader proposes it, in its own term.
     TtlCheckpoint {
-        /// The time that the group's leaders have served, in milliseconds.
+        /// The clock's value, in milliseconds.
         clock_ms: u64,
-        /// Private leases that are new or were renewed, with their deadlines on that clock.
+        /// Private leases that are new or were renewed, with their deadlines on that clock. An
+        /// entry for [`LeaseId::TTL_CLOCK`] dates the clock: it has the Unix time of `clock_ms`.
         deadlines: Vec<(LeaseId, u64)>,
     },
     /// A prepare that may lock any number of ranges; see [`aspen_core::RANGE_LOCKS_MAX`].
@@ -67,6 +68,14 @@ pub enum ExtendedCommand {
     /// A command that may exceed [`aspen_core::LEASE_COUNT_MAX`] by a tenth.
     #[doc(hidden)]
     UseLeaseReserve(Command),
+    /// Sets and dates the TTL clock, and lets every key's TTL that has no deadline count from
+    /// there. Responds like `Barrier`. A leader ends each entry that can set a TTL with it.
+    StartTtls {
+        /// The clock's value, in milliseconds.
+        clock_ms: u64,
+        /// The Unix time of that value, in milliseconds.
+        unix_ms: u64,
+    },
 }
 
 /// The properties of a command. None of them has a default.
@@ -93,7 +102,7 @@ impl ExtendedCommand {
     }
 
     /// Returns the transaction that the command carries.
-    pub(crate) fn transaction(&self) -> Option<&Transaction> {
+    pub fn transaction(&self) -> Option<&Transaction> {
         match self {
             Self::LockRanges(step) => step.transaction(),
             Self::UseLeaseReserve(command) => command.transaction(),
@@ -135,6 +144,9 @@ impl ExtendedCommand {
             }
             Self::StartTtlClock | Self::TtlCheckpoint { .. } => {
                 CommandSpec { capability: Capability::TTL_CLOCK, runs_while_closed: true }
+            }
+            Self::StartTtls { .. } => {
+                CommandSpec { capability: Capability::RELEASE_0_2_0, runs_while_closed: true }
             }
             Self::DecidePrepared { .. } => {
                 CommandSpec { capability: Capability::UNLOGGED_READS, runs_while_closed: false }
@@ -187,6 +199,10 @@ pub(super) fn apply<T: Tables + ?Sized>(
             for (lease, deadline_ms) in deadlines {
                 leases.set_deadline(lease, deadline_ms);
             }
+            Ok(unchanged(tables))
+        }
+        ExtendedCommand::StartTtls { clock_ms, unix_ms } => {
+            tables.group_mut().leases.start_ttls(clock_ms, unix_ms);
             Ok(unchanged(tables))
         }
         ExtendedCommand::DecidePrepared { id, coordinator, participants } => {

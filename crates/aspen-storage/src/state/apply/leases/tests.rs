@@ -209,3 +209,19 @@ fn checkpoints_and_their_rows_are_pinned() {
     let rows = leases.map(|(id, lease)| (id.get(), lease.terms.grant, lease.terms.ttl_ms));
     assert_eq!(Vec::from_iter(rows), [(bit | 0x3fff, bit, 5), (own.get(), bit | 9, 5_000)]);
 }
+
+#[test]
+fn a_ttl_starts_once_and_is_exported_as_the_time_of_its_end() {
+    let (mut tables, own) = (MemoryTables::new(), LeaseId::private(Revision::new(1), 0));
+    write(&mut tables, vec![with_ttl("a")]);
+    assert_eq!(tables.group().leases.exported_ttl_ms(own), Some(5_000));
+    let start = |clock_ms| ExtendedCommand::StartTtls { clock_ms, unix_ms: 100 + clock_ms };
+    assert_eq!(aspen_core::codec::encode(&start(5)).unwrap()[..], [11, 5, 105]);
+    for clock_ms in [5, 3_000] {
+        extended::apply(&mut tables, start(clock_ms)).unwrap();
+    }
+    let until = aspen_core::expiry::KeyTtl::Until(105 + 5_000 + 1).encode();
+    assert_eq!(tables.group().leases.exported_ttl_ms(own), Some(until));
+    write(&mut tables, vec![Operation::Delete { key: key("a") }]);
+    assert_eq!(tables.group_mut().leases.take_ended(), [(own, until)]);
+}

@@ -234,11 +234,11 @@ impl Applier {
         // Taken before the body is read, which has the layer once the head has dropped it.
         let frozen: Vec<_> = core.head.read().frozen_layers().cloned().collect();
         let ttl_of = |lease: &LeaseId| {
-            let in_force = self.group.leases.get(lease).map(|granted| &granted.terms.ttl_ms);
+            let in_force = self.group.leases.exported_ttl_ms(*lease);
             let in_frozen = || frozen.iter().find_map(|layer| layer.ended.get(lease));
-            let ended = || self.ended.get(lease).or_else(in_frozen);
+            let ended = || self.ended.get(lease).or_else(in_frozen).copied();
             match in_force.or_else(ended) {
-                Some(ttl_ms) => Ok(Some(*ttl_ms)),
+                Some(ttl_ms) => Ok(Some(ttl_ms)),
                 None => ended_leases::ttl(connected(&self.connection)?, *lease),
             }
         };

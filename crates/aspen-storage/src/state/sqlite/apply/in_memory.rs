@@ -49,7 +49,7 @@ fn is_small(core: &StateCore, applier: &Applier, entries: &[Entry]) -> bool {
     let head = core.head.read();
     // If a key is evicted before it is changed, its row is read after all.
     batch.proposals.len() + extended.0.len() <= PROPOSALS_MAX
-        && extended.0.iter().all(|it| is_known_etcd_txn(&head, &it.command))
+        && extended.0.iter().all(|it| is_known_extended(&head, &it.command))
         && batch.proposals.iter().all(|it| is_known(&head, applier, it))
 }
 
@@ -64,8 +64,10 @@ fn is_known(head: &Head, applier: &Applier, proposal: &Proposal) -> bool {
     transaction.is_none_or(|transaction| has_keys_of(head, transaction))
 }
 
-fn is_known_etcd_txn(head: &Head, command: &ExtendedCommand) -> bool {
-    let ExtendedCommand::Etcd(EtcdCommand::Txn(steps)) = command else { return false };
+fn is_known_extended(head: &Head, command: &ExtendedCommand) -> bool {
+    let ExtendedCommand::Etcd(EtcdCommand::Txn(steps)) = command else {
+        return matches!(command, ExtendedCommand::StartTtls { .. });
+    };
     let is_known = |keys: &Keys| matches!(keys, Keys::One(key) if has_summary(head, key));
     steps.iter().all(|step| match step {
         Step::If { conditions, .. } => {

@@ -1,0 +1,82 @@
+//! What a leader must do about keys' TTLs around a write.
+
+use aspen_core::runtime::{self, BootInstant};
+use aspen_core::{Command, LoadStep, Operation, ReadError, Transaction, WriteError, WriteFailure};
+use aspen_storage::state::apply::ExtendedCommand;
+
+use super::clock::LeaseKeeper;
+use super::{overdue, ttl_clock};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct WriteNeeds {
+    /// Its outcome may depend on which keys exist.
+    observes: bool,
+    /// It may give a key a TTL, whose start must be dated.
+    pub(super) sets_ttl: bool,
+    /// It may reveal a key that is already due.
+    may_be_due: bool,
+}
+
+impl WriteNeeds {
+    pub(crate) fn of<'a>(commands: impl IntoIterator<Item = &'a Command>) -> Self {
+        commands.into_iter().fold(Self::default(), |needs, command| match command {
+            Command::Load(LoadStep::Add { entries, .. }) => {
+                let sets_ttl = needs.sets_ttl || entries.iter().any(|entry| entry.has_own_ttl());
+                Self { sets_ttl, may_be_due: true, ..needs }
+            }
+            Command::PinRevision { .. } => Self { observes: true, ..needs },
+            _ => command.transaction().map_or(needs, |transaction| needs.with(transaction)),
+        })
+    }
+
+    pub(crate) fn of_extended(command: &ExtendedCommand) -> Self {
+        match command {
+            ExtendedCommand::UseLeaseReserve(command) => Self::of([command]),
+            _ => command.transaction().map_or_else(Self::default, |it| Self::default().with(it)),
+        }
+    }
+
+    fn with(mut self, transaction: &Transaction) -> Self {
+        self.observes |= !transaction.compares.is_empty() || !transaction.read_conflicts.is_empty();
+        for operation in transaction.success.iter().chain(&transaction.failure) {
+            self.observes |= !matches!(operation, Operation::Put { .. });
+            self.sets_ttl |= matches!(operation, Operation::PutTtl { .. });
+        }
+        self.may_be_due |= self.sets_ttl && transaction.tagged_ttl().is_some();
+        self
+    }
+
+    /// Returns whether [`Self::before`] and [`Self::after`] would do nothing.
+    pub(crate) fn are_met(self, keeper: &LeaseKeeper) -> bool {
+        !self.may_be_due
+            && (!self.observes || keeper.any_key_due().is_none())
+            && (!self.sets_ttl || ttl_clock::knows_time(keeper, BootInstant::now()))
+    }
+
+    pub(crate) async fn before(self, keeper: &LeaseKeeper) -> Result<(), WriteError> {
+        if self.observes {
+            overdue::catch_up(keeper).await.map_err(|error| match error {
+                ReadError::NotLeader(hint) => WriteError::not_applied(hint),
+                ReadError::Unavailable(why) => unavailable(why),
+                other => unavailable(other.to_string()),
+            })?;
+        }
+        if self.sets_ttl && keeper.replica.is_leader() {
+            // After a failure, the TTL starts with the next checkpoint.
+            let _ = runtime::timeout(overdue::PATIENCE, ttl_clock::ensure_time(keeper)).await;
+        }
+        Ok(())
+    }
+
+    /// Makes sure that the caller's next request waits for the keys that the write has revealed.
+    pub(crate) async fn after(self, keeper: &LeaseKeeper) {
+        if self.may_be_due {
+            // The expiry task reports a failure.
+            let _ = keeper.update().await;
+        }
+    }
+}
+
+fn unavailable(why: String) -> WriteError {
+    WriteError::not_applied(WriteFailure::Unavailable(why))
+}
