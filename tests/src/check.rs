@@ -4,6 +4,7 @@
 //! the invariant and its source, and has tests that show it failing: a checker that cannot fail
 //! proves nothing.
 
+pub mod clock_errors;
 pub mod exactly_once;
 pub mod linearizability;
 pub mod revisions;

@@ -23,8 +23,8 @@ use aspen_backup::{
 };
 use aspen_client::ShardClient;
 use aspen_core::{
-    Consistency, ErrorKind, Key, KeyRange, KeyValue, KeyValueStore, MemoryStore, Operation,
-    Revision, ScanRequest, ShardId, WriteCommand, runtime,
+    Consistency, ErrorKind, Key, KeyRange, KeyValue, KeyValueStore, LEASE_TTL_MS_MAX, MemoryStore,
+    Operation, Revision, ScanRequest, ShardId, WriteCommand, runtime,
 };
 use aspen_sharding::ShardedStore;
 use async_trait::async_trait;
@@ -35,6 +35,9 @@ use super::key_space::{KeySpace, text};
 use super::retry::ServeDeadline;
 use super::{Context, Workload};
 use crate::check::{Violation, count};
+
+/// The value of the keys whose TTL may have passed by the time of a restore.
+const SHORT: &str = "short";
 
 /// How many keys there are, each in a partition of its own.
 const KEYS: u64 = 12;
@@ -113,7 +116,12 @@ impl BackupWorkload {
             let (key, value) = (self.key(random.below(KEYS)), text(random.below(1_000)));
             match random.below(6) {
                 0 => Operation::Delete { key },
-                1 => Operation::PutTtl { key, value, ttl_ms: 1_000 + random.below(60_000) },
+                1 => Operation::PutTtl {
+                    key,
+                    value: text(SHORT),
+                    ttl_ms: 1_000 + random.below(60_000),
+                },
+                2 => Operation::PutTtl { key, value, ttl_ms: LEASE_TTL_MS_MAX },
                 _ => Operation::put(key, value),
             }
         };
@@ -206,8 +214,12 @@ impl BackupWorkload {
         done.map_err(|error| broken(format!("{revisions:?}: {error}")))?;
         let newest = restored.router().count().shards();
         let newest = newest.filter_map(|it| Some((it, restored.shard(it)?.revision()))).collect();
+        let is_complete = |found: &Contents| {
+            let is_kept = |entry: &&KeyValue| entry.value != text(SHORT) || found.contains(entry);
+            expected.iter().filter(is_kept).eq(found)
+        };
         match self.contents(&restored, &newest).await {
-            Some(found) if found == *expected => Ok(()),
+            Some(found) if is_complete(&found) => Ok(()),
             found => Err(broken(format!("{revisions:?}: {found:?} was {expected:?}"))),
         }
     }

@@ -1,7 +1,8 @@
 //! Workload `expiry`: keys with a TTL or `expires_at`, which outlive several faults.
 //!
-//! Invariant: a TTL never runs faster than the nodes' clocks, does not get back time that a working
-//! shard has served, and ends on time once the faults have stopped.
+//! Invariant: a TTL never runs faster than the nodes' clocks, whatever one wall clock shows. While
+//! the clocks are right, it also runs during outages. Otherwise it does not get back time that a
+//! working shard has served, and ends on time once the faults have stopped.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -15,7 +16,7 @@ use super::key_space::{KeySpace, text};
 use super::retry::ServeDeadline;
 use super::write_outcome::WriteOutcome;
 use super::{Context, Workload};
-use crate::check::{Violation, count};
+use crate::check::{Violation, clock_errors, count};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -27,6 +28,10 @@ const CALM_MIN: Duration = Duration::from_secs(4);
 
 /// The served time that a leader change may lose.
 const LOSS_MAX: Duration = Duration::from_secs(3);
+
+/// The part of an outage that may not count. The clocks are read before and after it, each time
+/// with the uncertainty of an answer that may take a whole read timeout.
+const UNCERTAINTY_MAX: Duration = Duration::from_secs(10);
 
 /// How late a key may be after the faults. Leaders still move then, to restore the balance.
 const DELAY_MAX: Duration = Duration::from_secs(15);
@@ -51,6 +56,8 @@ struct Countdown {
     /// The most that may remain from now on.
     ceiling: Duration,
     group: Option<GroupId>,
+    /// When it ends at the latest, by the last observation.
+    ends: Option<Instant>,
     /// The remaining times that were seen lately, while the shard worked.
     calm: Vec<(Instant, Duration)>,
 }
@@ -58,7 +65,7 @@ struct Countdown {
 impl Countdown {
     /// Returns `None` without an answer, and `Some(None)` once the key is gone.
     async fn observe(&mut self, context: &Context) -> Result<Option<Option<Duration>>, Violation> {
-        let client = &context.connection;
+        let (client, asked) = (&context.connection, runtime::now());
         let reading = async {
             let remaining = client.key_ttl(&self.key).await.ok()?;
             Some((remaining, client.shard_for_key(&self.key).await.ok()?.group()))
@@ -68,18 +75,24 @@ impl Countdown {
         };
         if self.group.replace(group) != Some(group) {
             // A new shard may have been down while the old one worked.
-            (self.ceiling, self.calm) = (Duration::MAX, Vec::new());
+            (self.ceiling, self.calm, self.ends) = (Duration::MAX, Vec::new(), None);
         }
         let remaining = found.map_or(Duration::ZERO, |ttl| ttl.unwrap_or(Duration::MAX));
         let age = runtime::now().saturating_duration_since(self.sent);
         let broken = |rule| Violation::new(rule, format!("{found:?} after {age:?}: {self:?}"));
         // Clocks run up to 30 % too fast, and the answer is rounded down.
-        if self.ttl.saturating_sub(remaining) > age * 13 / 10 + Duration::from_millis(2) {
+        let served_max = age * 13 / 10 + Duration::from_millis(5) + clock_errors::ttl_loss_max();
+        if self.ttl.saturating_sub(remaining) > served_max {
             return Err(broken("a key does not expire early"));
         }
         if remaining > self.ceiling || found == Some(None) {
             return Err(broken("a key's TTL does not start afresh"));
         }
+        let is_late = self.ends.is_some_and(|ends| asked + remaining > ends + UNCERTAINTY_MAX);
+        if is_late && found.is_some() && !clock_errors::any() {
+            return Err(broken("a key's TTL runs during an outage"));
+        }
+        self.ends = Some(runtime::now() + remaining);
         count("expiry", "remaining TTLs", 1);
         Ok(Some(found.flatten()))
     }
@@ -140,8 +153,15 @@ impl ExpiryWorkload {
         if !put(context, key.clone(), Expiry::After(ttl)).await? {
             return Ok(());
         }
-        let mut countdown =
-            Countdown { key, ttl, sent, ceiling: Duration::MAX, group: None, calm: Vec::new() };
+        let mut countdown = Countdown {
+            key,
+            ttl,
+            sent,
+            ceiling: Duration::MAX,
+            group: None,
+            ends: None,
+            calm: Vec::new(),
+        };
         while !context.stop.is_set() {
             let is_written = put(context, keys.key("probe"), Expiry::Never).await?;
             match countdown.observe(context).await? {

@@ -19,7 +19,7 @@ use crate::heap::watch;
 use crate::hostile::{BYTES_PER_BYTE, FIXED_BYTES, Hostile};
 
 const GROUP: GroupId = GroupId::META;
-const KINDS: [u8; 15] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16];
+const KINDS: [u8; 16] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17];
 
 /// Messages as they are encoded: fields by position.
 type LogId = (u64, u64, u64);

@@ -9,6 +9,7 @@ use aspen_backup::{
     BackupReader, FileBlock, Moment, RestoreOptions, StoreShards, back_up, restore,
 };
 use aspen_client::Client;
+use aspen_core::expiry::KeyTtl;
 use aspen_core::{
     Consistency, Key, KeyRange, KeyValueStore, Leases, LoadEntry, LoadId, LoadStep, Operation,
     Participant, Revision, ScanRequest, Value, WriteCommand,
@@ -158,23 +159,29 @@ async fn a_backup_that_spans_a_resize_keeps_ttls() {
     let moment = Moment::newest(&store).await.unwrap();
     crate::released::resize(&node, 2).await;
 
-    assert_eq!(backed_up_ttls(&store, &moment).await, [Some(3_600_000)]);
+    assert_eq!(backed_up_hours(&store, &moment).await, [Some(1)]);
     node.shutdown().await;
 }
 
-async fn backed_up_ttls(store: &StoreShards, moment: &Moment) -> Vec<Option<u64>> {
+/// Returns in how many hours each key ends, if the backup has a time for that.
+async fn backed_up_hours(store: &StoreShards, moment: &Moment) -> Vec<Option<u64>> {
     let (file, _) = back_up(store, moment, Vec::new(), &Arc::default()).await.unwrap();
     let mut reader = BackupReader::open(std::io::Cursor::new(file)).unwrap();
     let mut found = Vec::new();
     while let Some(block) = reader.next_block().unwrap() {
         if let FileBlock::Keys { entries, .. } = block {
             found.extend(entries.into_iter().map(|entry| match entry {
-                LoadEntry::Put { ttl_ms, .. } => ttl_ms,
+                LoadEntry::Put { ttl_ms, .. } => ttl_ms.and_then(hours_left),
                 LoadEntry::Delete { .. } => None,
             }));
         }
     }
     found
+}
+
+fn hours_left(ttl_ms: u64) -> Option<u64> {
+    let KeyTtl::Until(unix_ms) = KeyTtl::decode(ttl_ms) else { return None };
+    Some((unix_ms + 1_800_000 - aspen_core::runtime::unix_time_ms()) / 3_600_000)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -192,12 +199,12 @@ async fn process_a_backup_keeps_ttls_across_a_restart_and_without_a_majority() {
     cluster.kill_all();
     cluster.restart_all();
     cluster.wait_converged().await;
-    assert_eq!(backed_up_ttls(&store, &moment).await, [Some(3_600_000)]);
+    assert_eq!(backed_up_hours(&store, &moment).await, [Some(1)]);
 
     cluster.kill(1);
     cluster.kill(2);
     let moment = Moment::stale(&store).await.unwrap();
-    assert_eq!(backed_up_ttls(&store, &moment).await, [Some(7_200_000)]);
+    assert_eq!(backed_up_hours(&store, &moment).await, [Some(2)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

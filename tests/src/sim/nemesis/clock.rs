@@ -6,6 +6,7 @@ use aspen_core::runtime::sim::Skew;
 use serde::{Deserialize, Serialize};
 
 use super::Target;
+use crate::check::clock_errors;
 use crate::sim::world::World;
 
 /// How much faster or slower a clock may run while leases are trusted, in millionths: two of them
@@ -37,6 +38,10 @@ impl ClockChange {
         {
             return;
         }
+        if world.cluster.living().len() < 3 {
+            clock_errors::note_sole_voter();
+        }
+        clock_errors::note(node, self.wall_ms, self.rate_ppm, lasts);
         machine.set_clock(Skew { wall_ms: self.wall_ms, rate_ppm: self.rate_ppm });
         world.hold(lasts).await;
         machine.set_clock(Skew::default());

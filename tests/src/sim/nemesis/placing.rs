@@ -83,6 +83,9 @@ impl ChangeReplication {
             let _alone = world.membership.lock().await;
             world.keep_all_disks();
         }
+        if self.factor == 1 {
+            crate::check::clock_errors::note_sole_voter();
+        }
         let request = SetReplication { factor: self.factor };
         for _ in 0..=lasts.as_millis() / RETRY_AFTER.as_millis() {
             if world.is_healing() {

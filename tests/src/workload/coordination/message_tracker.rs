@@ -8,7 +8,7 @@ use aspen_core::runtime::{self, Instant};
 use aspen_layers::coordination::{CoordinationError, Message, MessageId};
 use parking_lot::Mutex;
 
-use crate::check::{Violation, count};
+use crate::check::{Violation, clock_errors, count};
 use crate::workload::ledger::Ledger;
 use crate::workload::write_outcome::WriteOutcome;
 
@@ -132,10 +132,11 @@ impl MessageTracker {
 /// Returns an attempt whose claim certainly overlapped that of a new delivery. Responses arrive in
 /// any order, so attempts say which claim came first.
 fn overlapping(known: &BTreeMap<u32, Delivery>, attempt: u32, new: Delivery) -> Option<u32> {
+    let loss = clock_errors::ttl_loss_max();
     let overlaps = |(other, old): &(&u32, &Delivery)| match attempt.cmp(other) {
-        Ordering::Less => old.received < new.hidden_until,
+        Ordering::Less => old.received + loss < new.hidden_until,
         Ordering::Equal => true,
-        Ordering::Greater => new.received < old.hidden_until,
+        Ordering::Greater => new.received + loss < old.hidden_until,
     };
     known.iter().find(overlaps).map(|(other, _)| *other)
 }

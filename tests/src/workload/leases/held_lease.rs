@@ -8,7 +8,7 @@ use aspen_core::{Consistency, Key, KeyRange, LeaseId, Operation, ReadRequest, Wr
 use super::super::Context;
 use super::super::key_space::text;
 use super::super::write_outcome::{WriteAnswer, WriteOutcome};
-use crate::check::{Violation, count};
+use crate::check::{Violation, clock_errors, count};
 
 /// A lease, or a key with a TTL of its own.
 pub(super) struct HeldLease {
@@ -244,7 +244,9 @@ impl HeldLease {
 
     /// Checks that a lease that was seen to have ended could have expired.
     fn must_have_passed(&self) -> Result<(), Violation> {
-        match runtime::now() < self.held_until {
+        // Only a key's own TTL depends on wall clocks.
+        let loss = if self.lease.is_none() { clock_errors::ttl_loss_max() } else { Duration::ZERO };
+        match runtime::now() + loss < self.held_until {
             true => Err(violation("a lease lives as long as was promised", self)),
             false => Ok(()),
         }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use aspen_backup::ETCD_SHARD;
+use aspen_core::expiry::KeyTtl;
 use aspen_core::{
     Key, KeyRange, LeaseGrant, LoadEntry, Operation, Revision, ShardId, Value, WriteCommand,
+    runtime,
 };
 use aspen_sharding::{Router, ShardCount};
 use parking_lot::Mutex;
@@ -24,7 +26,9 @@ const KEYS: u64 = 6;
 const ETCD: &str = "etcd-";
 
 /// Nothing with this TTL expires during a run.
-pub(super) const LONG_TTL_MS: u64 = 30 * 24 * 3_600_000;
+pub(super) const LONG_TTL_MS: u64 = 30 * DAY_MS;
+
+const DAY_MS: u64 = 24 * 3_600_000;
 
 /// The value of a key and its TTL; `None` when it is deleted.
 type State = Option<(Value, Option<u64>)>;
@@ -65,14 +69,12 @@ impl Model {
     }
 
     async fn write_to(&self, context: Context, mark: &str) -> Result<(), Violation> {
-        // etcd's TTLs are whole seconds.
-        let ttl_step_ms = if mark == ETCD { 1_000 } else { 1 };
         let mut lease = None;
         for serial in (0..).take_while(|_| !context.stop.is_set()) {
             context.think().await;
             let (client, number) = (context.client.0, context.random.below(KEYS));
             let key = KeySpace::new(format!("{BEFORE}model-{mark}{client}-{number}")).key("key");
-            let (value, ttl_ms) = (text(serial), LONG_TTL_MS + serial * ttl_step_ms);
+            let (value, ttl_ms) = (text(serial), LONG_TTL_MS + serial % 1_000 * DAY_MS);
             let with = |ttl_ms| Some((value.clone(), ttl_ms));
             let (value, written) = (value.clone(), key.clone());
             let (state, operation) = match (context.random.below(6), lease) {
@@ -152,8 +154,8 @@ impl Model {
     ) -> Result<(), Violation> {
         for (key, writes) in self.0.lock().iter() {
             let (from, to) = span(key);
-            let found = contents.get(key).and_then(|entry| match entry {
-                LoadEntry::Put { entry, ttl_ms } => Some((entry.value.clone(), *ttl_ms)),
+            let found = contents.get(key).and_then(|entry| match in_whole_days(entry) {
+                LoadEntry::Put { entry, ttl_ms } => Some((entry.value, ttl_ms)),
                 LoadEntry::Delete { .. } => None,
             });
             let at_first = writes.iter().rfind(|it| applied_at(it.1).is_some_and(|at| at <= from));
@@ -172,6 +174,17 @@ impl Model {
         }
         Ok(())
     }
+}
+
+/// Replaces a key's own TTL by the days that it has left. A backup holds the time of its end, which
+/// a run and its wrong clocks move by hours at most.
+pub(super) fn in_whole_days(entry: &LoadEntry) -> LoadEntry {
+    let (mut rounded, is_own) = (entry.clone(), entry.has_own_ttl());
+    if is_own && let LoadEntry::Put { ttl_ms: Some(ttl_ms), .. } = &mut rounded {
+        let left_ms = KeyTtl::decode(*ttl_ms).remaining_ms(runtime::unix_time_ms());
+        *ttl_ms = (left_ms + DAY_MS / 2) / DAY_MS * DAY_MS;
+    }
+    rounded
 }
 
 fn owner(router: Router, key: &Key) -> ShardId {

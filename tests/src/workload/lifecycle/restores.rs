@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::backups::{self, Contents, cluster_contents, is_explained, unreadable};
 use super::credentials;
-use super::model::LONG_TTL_MS;
+use super::model::{LONG_TTL_MS, in_whole_days};
 use crate::check::{Violation, count};
 use crate::workload::Context;
 use crate::workload::key_space::{KeySpace, text};
@@ -176,10 +176,10 @@ pub(super) fn compare(
     count("lifecycle", "restores", 1);
     let keys = expected.keys().chain(found.keys()).filter(|key| range.contains(key.as_bytes()));
     for key in keys {
-        match (expected.get(key), found.get(key)) {
+        match (expected.get(key).map(in_whole_days), found.get(key).map(in_whole_days)) {
             (Some(LoadEntry::Put { ttl_ms: Some(..LONG_TTL_MS), .. }), None) => {}
             (expected, found) if expected == found => {}
-            (Some(expected), Some(found)) if detached(expected).as_ref() == Some(found) => {}
+            (Some(expected), Some(found)) if detached(&expected).as_ref() == Some(&found) => {}
             (expected, found) => {
                 let detail = format!("{key} is {found:?}, and was {expected:?}");
                 return Err(Violation::new("a restore or recovery keeps every key", detail));
@@ -195,5 +195,5 @@ fn detached(expected: &LoadEntry) -> Option<LoadEntry> {
     let LoadEntry::Put { entry, ttl_ms: Some(..LONG_TTL_MS) } = expected else { return None };
     entry.lease?;
     let entry = KeyValue { lease: None, ..entry.clone() };
-    Some(LoadEntry::Put { entry, ttl_ms: Some(LEASE_TTL_MS_MIN) })
+    Some(in_whole_days(&LoadEntry::Put { entry, ttl_ms: Some(LEASE_TTL_MS_MIN) }))
 }
