@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::field::{FieldPath, ID_PATH, element, field_of_json_path};
+use super::field::{EXACT_PREFIX, FieldPath, ID_PATH, element, exact_element, field_of_json_path};
 use super::member::parse_member;
 use super::{DocumentError, DocumentIndex};
 use crate::index::{Codec, CodecError, NoSuchField};
@@ -108,6 +108,11 @@ impl Codec for DocumentCodec {
                 path => self.at(body, path, |path, value| path.value(value).to_string())?,
             };
             return Ok(vec![json.into()]);
+        }
+        if let Some(path) = path.strip_prefix(EXACT_PREFIX) {
+            return self.at(body, path, |path, value| {
+                path.values(value).into_iter().map(exact_element).collect()
+            });
         }
         if path == ID_PATH {
             return Ok(vec![id.0.as_str().into()]);

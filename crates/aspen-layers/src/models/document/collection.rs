@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::metadata::Metadata;
 use super::opened::OpenedCollection;
 use super::unknown_fields::KnownFields;
-use super::{CollectionOptions, DocumentError};
+use super::{CollectionOptions, DocumentError, DocumentIndex};
 use crate::index::{Intent, Keys};
 use crate::models::removal_mark::set_removal_mark;
 use crate::subspace::Subspace;
@@ -60,6 +60,7 @@ impl Collection {
     ) -> Result<(), DocumentError> {
         let metadata = Metadata { generation: 1, options: options.clone() };
         metadata.schema()?;
+        options.indexes.iter().try_for_each(DocumentIndex::check_new)?;
         metadata.definition()?.validate()?;
         let key = Metadata::key(subspace)?;
         if tx.get(&key).await?.is_some() {
@@ -149,13 +150,15 @@ impl Collection {
         let key = Metadata::key(subspace)?;
         let changed = async |tx: Transaction| {
             let mut metadata = Metadata::read(&tx, subspace).await?;
-            let indexes = metadata.options.indexes.len();
+            let indexes = metadata.options.indexes.clone();
             change(&mut metadata.options)?;
             metadata.generation += 1;
             metadata.schema()?;
+            let all = metadata.options.indexes.iter();
+            all.filter(|index| !indexes.contains(index)).try_for_each(DocumentIndex::check_new)?;
             metadata.definition()?.validate()?;
             let (key, value) = (key.clone(), metadata.encode()?);
-            match metadata.options.indexes.len() < indexes {
+            match metadata.options.indexes.len() < indexes.len() {
                 true => set_removal_mark(&tx, key, value)?,
                 false => tx.set(key, value)?,
             }

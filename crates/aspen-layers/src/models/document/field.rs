@@ -1,11 +1,12 @@
 //! Field paths of documents, and the index form of JSON values.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde_json::{Number, Value};
 
 use super::DocumentError;
-use crate::models::document_layout::{float_tuple, integer_tuple};
+use crate::models::document_layout::{float_tuple, integer_of, integer_tuple};
 use crate::query::{Interval, Test};
 use crate::tuple::{Element, Tuple};
 
@@ -180,6 +181,31 @@ pub fn element(value: &Value) -> Element {
         Value::Object(_) => Element::from(&b"{"[..]),
     }
 }
+
+/// Converts a value to an element that equals another only if the values are equal. Unlike
+/// [`element`], it tells arrays and objects apart by their contents, but has no useful order.
+pub(super) fn exact_element(value: &Value) -> Element {
+    if value.is_null() { Element::Null } else { canonical(value).to_string().into() }
+}
+
+/// Returns the value with sorted members, and with whole numbers as integers.
+fn canonical(value: &Value) -> Value {
+    match value {
+        Value::Number(number) => integer_of(&number_tuple(number))
+            .and_then(Number::from_i128)
+            .map_or_else(|| number.as_f64().into(), Value::Number),
+        Value::Array(items) => items.iter().map(canonical).collect(),
+        Value::Object(members) => {
+            let sorted: BTreeMap<_, _> = members.iter().collect();
+            sorted.into_iter().map(|(name, value)| (name, canonical(value))).collect()
+        }
+        other => other.clone(),
+    }
+}
+
+/// The prefix of a path that stands for the field's [`exact_element`]s. No field path begins with
+/// it, so no index has such a column.
+pub(super) const EXACT_PREFIX: char = '~';
 
 /// A path in its canonical form.
 pub(crate) fn canonical_path(path: &str) -> Result<String, DocumentError> {

@@ -4,9 +4,9 @@ use std::ops::Bound;
 
 use serde_json::Value;
 
-use super::field::{self, ID_PATH, element};
+use super::field::{self, EXACT_PREFIX, ID_PATH, element, exact_element};
 use super::{DocumentError, shape};
-use crate::query::{Interval, Predicate, Test};
+use crate::query::{self, Interval, Predicate, Test};
 use crate::tuple::Element;
 
 /// The longest filter, in bytes.
@@ -24,7 +24,7 @@ const DEPTH_MAX: usize = 32;
 /// value: `=`, `!=`, `<`, `<=`, `>`, `>=`, `in [1, 2]`, `starts with "x"`, `is null`,
 /// `is not null`. A path with `[*]` matches if any of its values does; `!=` means `not … =`. A
 /// comparison matches only values of the same type. A missing field is null, and so is a `[*]` path
-/// with no values.
+/// with no values. Only `in` takes arrays and objects, which it compares by their contents.
 ///
 /// ```
 /// use aspen_layers::document::filter;
@@ -37,7 +37,7 @@ const DEPTH_MAX: usize = 32;
 /// # Errors
 /// [`DocumentError::InvalidFilter`] says what was expected, and where.
 pub fn filter(text: &str) -> Result<Predicate, DocumentError> {
-    parse(text, None)
+    parse(text, None, Containers::ByContents)
 }
 
 /// Parses a [`filter`] with placeholders for values: `?` takes the next item if `params` is an
@@ -46,11 +46,28 @@ pub fn filter(text: &str) -> Result<Predicate, DocumentError> {
 /// # Errors
 /// As [`filter`], also if a parameter is missing or an array has unused items.
 pub fn filter_with(text: &str, params: &Value) -> Result<Predicate, DocumentError> {
-    parse(text, Some(params))
+    parse(text, Some(params), Containers::ByContents)
 }
 
-fn parse(text: &str, params: Option<&Value>) -> Result<Predicate, DocumentError> {
-    let mut parser = Parser { rest: text, depth: 0, params, bound: 0, bound_bytes: 0 };
+/// Parses the filter of a stored index, with the meaning that its entries were written with.
+pub(super) fn index_filter(text: &str) -> Result<Predicate, DocumentError> {
+    parse(text, None, Containers::ByType)
+}
+
+/// How `in` compares arrays and objects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Containers {
+    ByContents,
+    /// All arrays are equal, and so are all objects.
+    ByType,
+}
+
+fn parse(
+    text: &str,
+    params: Option<&Value>,
+    containers: Containers,
+) -> Result<Predicate, DocumentError> {
+    let mut parser = Parser { rest: text, depth: 0, params, containers, bound: 0, bound_bytes: 0 };
     let parsed = match text.len() {
         len if len > FILTER_BYTES_MAX => {
             Err(format!("no more than {FILTER_BYTES_MAX} bytes (FILTER_BYTES_MAX)"))
@@ -71,6 +88,7 @@ struct Parser<'a> {
     rest: &'a str,
     depth: usize,
     params: Option<&'a Value>,
+    containers: Containers,
     /// The placeholders so far, and the size of their values.
     bound: usize,
     bound_bytes: usize,
@@ -127,7 +145,7 @@ impl<'a> Parser<'a> {
 
     fn test(&mut self) -> Result<Predicate, Expected> {
         let path = self.path()?;
-        let of = |test| Predicate::Field { path, test };
+        let of = |test| Predicate::Field { path: path.clone(), test };
         // Longer operators come before their prefixes.
         let unbounded = Bound::Unbounded;
         if self.symbol("!=") {
@@ -147,7 +165,7 @@ impl<'a> Parser<'a> {
         } else if self.symbol("=") {
             return Ok(of(equal(self.scalar()?)));
         } else if self.keyword("in") {
-            return Ok(of(Test::In(self.list()?)));
+            return self.list(&path);
         } else if self.keyword("starts") {
             return self.prefix().map(|start| of(Test::StartsWith(start)));
         } else if self.keyword("is") {
@@ -186,12 +204,16 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn list(&mut self) -> Result<Vec<Element>, Expected> {
-        let mut elements: Vec<Element> = self
-            .value_as("an array", |value| Some(value.as_array()?.iter().map(element).collect()))?;
-        elements.sort();
-        elements.dedup();
-        Ok(elements)
+    fn list(&mut self, path: &str) -> Result<Predicate, Expected> {
+        let values = self.value_as("an array", |value| value.as_array().cloned())?;
+        let indexed = query::field(path.to_owned()).is_in(values.iter().map(element));
+        let has_container = values.iter().any(|value| value.is_array() || value.is_object());
+        if !has_container || path == ID_PATH || self.containers == Containers::ByType {
+            return Ok(indexed);
+        }
+        // An index finds all arrays or objects, and the document decides.
+        let exact = query::field(format!("{EXACT_PREFIX}{path}"));
+        Ok(indexed & exact.is_in(values.iter().map(exact_element)))
     }
 
     fn parameter(&mut self, params: &Value) -> Result<Value, Expected> {

@@ -4,7 +4,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::Value;
 
-use super::field::{json_path, normalized_test};
+use super::field::{EXACT_PREFIX, json_path, normalized_test};
 use super::{Collection, Document, DocumentError, DocumentId, JsonPath, Located};
 use crate::index::Reader;
 use crate::query::{Cursor, Explanation, Predicate, Query};
@@ -183,6 +183,7 @@ fn normalized_predicate(predicate: Predicate) -> Result<Predicate, DocumentError
     };
     Ok(match predicate {
         Predicate::Everything => Predicate::Everything,
+        Predicate::Field { ref path, .. } if path.starts_with(EXACT_PREFIX) => predicate,
         Predicate::Field { path, test } => Predicate::Field {
             path: super::field::canonical_path(&path)?,
             test: normalized_test(test),

@@ -1,9 +1,11 @@
 //! Definitions of indexes of document fields.
 
+use aspen_core::InvalidRequest;
 use serde::{Deserialize, Serialize};
 
 use super::codec::DocumentCodec;
 use super::field::{FieldPath, ID_PATH};
+use super::filter::index_filter;
 use super::{DocumentError, filter};
 use crate::index::IndexDefinition;
 
@@ -75,6 +77,21 @@ impl DocumentIndex {
         self.covering.iter().chain(own.filter(|_| !self.covering.is_empty()))
     }
 
+    /// Checks an index that is not stored yet. Every client maintains the entries, and those of
+    /// 0.1 would take any array or object for the one that the filter lists.
+    pub(super) fn check_new(&self) -> Result<(), DocumentError> {
+        match &self.only {
+            Some(only) if filter(only)? != index_filter(only)? => {
+                Err(InvalidRequest::new(format!(
+                    "the filter of index {:?} lists an array or an object; test its fields instead",
+                    self.name
+                ))
+                .into())
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The definition for the index layer.
     ///
     /// # Errors
@@ -96,7 +113,7 @@ impl DocumentIndex {
             definition = definition.covering(super::field::json_path(path)?);
         }
         if let Some(only) = &self.only {
-            definition = definition.only(filter(only)?);
+            definition = definition.only(index_filter(only)?);
         }
         Ok(if self.unique { definition.unique() } else { definition })
     }

@@ -401,3 +401,35 @@ async fn fields_are_selected_with_documents_or_without() {
     let everything = covered.explain_select(&snapshot, Query::all(), ["@id", "title"]).await;
     assert!(everything.unwrap().is_scan());
 }
+
+#[test]
+fn a_list_compares_arrays_and_objects_by_their_contents() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    runtime.block_on(async {
+        let database = Database::new(std::sync::Arc::new(aspen_core::MemoryStore::new()));
+        let options = CollectionOptions::default().index(DocumentIndex::new("by_a").field("a"));
+        let documents = collection(&database, options).await;
+        let values =
+            [json!({"x": 1, "y": 2}), json!({"x": 2}), json!([1, 1]), json!([1]), json!(7)];
+        for (number, value) in values.iter().enumerate() {
+            let (id, document) = (id(&number.to_string()), json!({"a": value, "b": [value, 0]}));
+            database.run(async |tx| documents.put(&tx, &id, &document).await).await.unwrap();
+        }
+        for (text, expected) in [
+            (r#"a in [{"y": 2.0, "x": 1}]"#, "0"),
+            (r#"b[*] in [{"x": 2}, 7]"#, "14"),
+            ("a in [[1, 1]]", "2"),
+            ("not a in [[1], {}]", "0124"),
+            (r#"a in [[], "[1]"] or @id in [[1]]"#, ""),
+        ] {
+            let snapshot = documents.snapshot().await.unwrap();
+            let found = documents.find(&snapshot, filter(text).unwrap()).await.unwrap();
+            let found: Vec<_> = found.try_collect().await.unwrap();
+            let ids: BTreeSet<_> = found.iter().map(|document| document.id().as_str()).collect();
+            assert_eq!(String::from_iter(ids), expected, "{text}");
+        }
+        let partial = DocumentIndex::new("partial").field("a").only("a in [[1]]");
+        let error = documents.create_index(partial, |_| {}).await.unwrap_err();
+        assert!(error.to_string().contains("lists an array or an object"), "{error}");
+    });
+}
