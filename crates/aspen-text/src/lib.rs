@@ -15,6 +15,7 @@ pub mod key_tree;
 pub mod number;
 pub mod removal;
 pub mod sql;
+pub mod tag_condition;
 pub mod text;
 pub mod time_series;
 pub mod txn;

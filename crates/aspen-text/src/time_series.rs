@@ -1,6 +1,6 @@
 //! The text and JSON forms of time series queries and their results.
 
-use aspen_layers::time_series::{Aggregate, Group, Matcher, Point, Selector, Series};
+use aspen_layers::time_series::{Aggregate, Group, Point, Series};
 use serde_json::{Map, Value as Json, json};
 
 use crate::Dialect;
@@ -45,32 +45,6 @@ pub fn parse_window(text: &str) -> Result<WindowWidth, String> {
 /// Parses an aggregate, and returns it with its name.
 pub fn parse_aggregate(text: &str) -> Result<(String, Aggregate), String> {
     Ok((text.to_owned(), Aggregate::from_name(text).ok_or(AGGREGATES)?))
-}
-
-/// Parses `host=a,b`, `host!=a`, `host` or `!host`.
-pub fn parse_matcher(text: &str) -> Result<Matcher, String> {
-    let not = |matcher| Matcher::Not(Box::new(matcher));
-    let one_of = |tag: &str, values: &str| Matcher::In {
-        tag: tag.to_owned(),
-        values: values.split(',').map(str::to_owned).collect(),
-    };
-    let matcher = match (text.split_once("!="), text.split_once('='), text.strip_prefix('!')) {
-        (Some((tag, values)), ..) => not(one_of(tag, values)),
-        (_, Some((tag, values)), _) => one_of(tag, values),
-        (.., Some(tag)) => not(Matcher::Exists { tag: tag.to_owned() }),
-        _ => Matcher::Exists { tag: text.to_owned() },
-    };
-    let tag = text.trim_start_matches('!').split(['=', '!']).next();
-    if tag.is_none_or(str::is_empty) {
-        Err("the tag name is missing".to_owned())
-    } else {
-        Ok(matcher)
-    }
-}
-
-/// Selects the series of a metric that pass all matchers.
-pub fn selector(metric: &str, matchers: Vec<Matcher>) -> Selector {
-    matchers.into_iter().fold(Selector::metric(metric), Selector::matching)
 }
 
 /// Returns the metric and the tags of a series.

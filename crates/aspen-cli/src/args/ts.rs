@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 
 use aspen_import::{DateOrder, IngestSettings, TimeUnit};
-use aspen_layers::time_series::{Aggregate, BATCH_POINTS_MAX, Matcher};
-use aspen_text::time_series::{
-    WindowWidth, parse_aggregate, parse_matcher, parse_width, parse_window,
-};
+use aspen_layers::time_series::{Aggregate, BATCH_POINTS_MAX};
+use aspen_text::tag_condition::TagCondition;
+use aspen_text::time_series::{WindowWidth, parse_aggregate, parse_width, parse_window};
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::data::parse_separator;
@@ -30,7 +29,8 @@ const TIMES: &str = "\
 Times: RFC 3339 (2024-05-01T12:00:00Z), a date (2024-05-01, May 1 2024, 2024-05, 2024), nanoseconds
 since 1970, now, or relative to now (-1h, -7d).
 Aggregates: count, sum, avg, min, max, first, last, rate, and percentiles such as p50 or p99.9.
-Tags: host=a, host=a,b (any of these), host!=a, host (has the tag), !host (lacks the tag).";
+Tags: host=a, host=a,b (any of these), host!=a, host (has the tag), !host (lacks the tag).
+Quote a value that has a comma: 'site=\"Marlow, North\"'.";
 
 /// Store and query time series.
 #[derive(Debug, Subcommand)]
@@ -158,8 +158,8 @@ pub(crate) enum PointFormat {
 #[derive(Debug, Args)]
 pub(crate) struct SelectorArgs {
     /// Only series that match this tag condition. If repeated, all conditions must match.
-    #[arg(long = "where", value_name = "TAG", value_parser = parse_matcher)]
-    pub(crate) matchers: Vec<Matcher>,
+    #[arg(long = "where", value_name = "TAG")]
+    pub(crate) matchers: Vec<TagCondition>,
 }
 
 /// `ts query`
@@ -267,28 +267,6 @@ fn parse_rollup(text: &str) -> Result<RollupArg, String> {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use super::*;
-
-    #[test]
-    fn tags_are_matched_as_they_are_typed() {
-        let series = |tags: &[(&str, &str)]| {
-            aspen_layers::time_series::Series::new("m", tags.iter().copied()).unwrap()
-        };
-        let (a, b, none) = (series(&[("host", "a")]), series(&[("host", "b")]), series(&[]));
-        for (text, expected) in [
-            ("host=a", [true, false, false]),
-            ("host=a,b", [true, true, false]),
-            ("host!=a", [false, true, true]),
-            ("host", [true, true, false]),
-            ("!host", [false, false, true]),
-            ("host=", [false, false, false]),
-        ] {
-            let matcher = parse_matcher(text).unwrap();
-            assert_eq!([&a, &b, &none].map(|series| matcher.matches(series)), expected, "{text}");
-        }
-        for text in ["", "=a", "!", "!=a"] {
-            assert!(parse_matcher(text).is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn aggregates_and_widths_have_their_names() {

@@ -12,7 +12,8 @@ use aspen_client::txn::Database;
 use aspen_core::KeyValueStore;
 use aspen_layers::Namespace;
 use aspen_layers::time_series::TimeSeriesLayer;
-use aspen_text::time_series::{selector, series_json};
+use aspen_text::tag_condition::{matching, selector};
+use aspen_text::time_series::series_json;
 
 use crate::args::ts::TsCommand;
 use crate::exit::CliError;

@@ -62,8 +62,8 @@ export async function seriesView({ namespace, params, signal }) {
     ],
   );
   if (!series.length) return [toolbar, empty("No points yet", "Load some with `aspen ts ingest`.")];
-  const where = tags.value
-    .split(";")
+  // A semicolon inside quotes belongs to a value.
+  const where = (tags.value.match(/(?:"(?:\\.|[^"\\])*"|[^;])+/g) ?? [])
     .map((part) => part.trim())
     .filter(Boolean);
   /** @type {Ask} */

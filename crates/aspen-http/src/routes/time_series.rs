@@ -8,9 +8,9 @@ use aspen_layers::time_series::{
 };
 use aspen_text::Dialect::Http;
 use aspen_text::fields::{InputError, Object, error};
+use aspen_text::tag_condition::selector;
 use aspen_text::time_series::{
-    WindowWidth, groups_json, parse_aggregate, parse_matcher, parse_width, parse_window,
-    points_json, selector, series_json,
+    WindowWidth, groups_json, parse_aggregate, parse_width, parse_window, points_json, series_json,
 };
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value as Json, json};
@@ -77,8 +77,10 @@ pub(super) async fn query(call: &mut Call) -> Result<Reply> {
     if names.is_empty() {
         names.push("avg".to_owned());
     }
-    let query = parse_query(&body, &names)?;
-    let groups = open(call).await?.query(&query).await?;
+    let collection = open(call).await?;
+    let (selector, times) = selection(&collection, &body).await?;
+    let query = parse_query(Query::new(selector, times.start, times.end), &body, &names)?;
+    let groups = collection.query(&query).await?;
     Ok(groups_json(&groups, &names.iter().map(String::as_str).collect::<Vec<_>>(), Http).into())
 }
 
@@ -87,14 +89,15 @@ pub(super) async fn read(call: &mut Call) -> Result<Reply> {
     let body = Object::new("", &body, &["metric", "where", "from_ns", "to_ns", "limit", "cursor"])?;
     let limit =
         within("limit", body.integer("limit")?.unwrap_or(1_000), 1..=HTTP_SERIES_POINTS_MAX)?;
-    let (selector, times) = selection(&body)?;
+    let collection = open(call).await?;
+    let (selector, times) = selection(&collection, &body).await?;
     let name = (call.namespace.join(""), call.params.required("name")?);
     let bounds = [body.integer::<i64>("from_ns")?, body.integer("to_ns")?];
     let request = (name, body.text("metric")?, body.texts("where")?, bounds);
     let paging = Paging::of(call, "points", &request)?;
     // The default times depend on the clock, so the cursor keeps those of the first page.
     let (first_times, cursor) = paging.decode(body.text("cursor")?)?.unzip();
-    let (times, collection) = (first_times.unwrap_or(times), open(call).await?);
+    let times = first_times.unwrap_or(times);
     let page =
         collection.points_page(&selector, times.clone(), limit as usize, cursor.as_ref()).await?;
     let mut json = json!({"cursor": paging.encode(Some(times).zip(page.cursor))?});
@@ -103,12 +106,11 @@ pub(super) async fn read(call: &mut Call) -> Result<Reply> {
     Ok(json.into())
 }
 
-fn parse_query(body: &Object<'_>, names: &[String]) -> Result<Query> {
-    let (selector, times) = selection(body)?;
+fn parse_query(query: Query, body: &Object<'_>, names: &[String]) -> Result<Query> {
     let aggregates: Result<Vec<_>, String> =
         names.iter().map(|name| Ok(parse_aggregate(name)?.1)).collect();
     let aggregates = aggregates.map_err(|problem| invalid("aggregate", problem))?;
-    let query = Query::new(selector, times.start, times.end).aggregates(aggregates);
+    let query = query.aggregates(aggregates);
     let query = match body.text("window")?.map(parse_window) {
         None => query,
         Some(Ok(WindowWidth::Nanoseconds(width))) => query.windows(width),
@@ -123,14 +125,15 @@ fn parse_query(body: &Object<'_>, names: &[String]) -> Result<Query> {
     }
 }
 
-fn selection(body: &Object<'_>) -> Result<(Selector, Range<i64>)> {
-    let matchers: Result<_, _> =
-        body.texts("where")?.iter().map(|text| parse_matcher(text)).collect();
-    let matchers = matchers.map_err(|problem| invalid("where", problem))?;
+async fn selection(collection: &TimeSeries, body: &Object<'_>) -> Result<(Selector, Range<i64>)> {
+    let conditions: Result<Vec<_>, String> =
+        body.texts("where")?.iter().map(|text| text.parse()).collect();
+    let conditions = conditions.map_err(|problem| invalid("where", problem))?;
     // The end is exclusive, and a point of this millisecond counts.
     let to_ns = body.integer("to_ns")?.unwrap_or_else(|| now_ns() + MILLISECOND_NS);
     let from_ns = body.integer("from_ns")?.unwrap_or(to_ns.saturating_sub(HOUR_NS));
-    Ok((selector(body.required("metric", Object::text)?, matchers), from_ns..to_ns))
+    let metric = body.required("metric", Object::text)?;
+    Ok((selector(collection, metric, &conditions).await?, from_ns..to_ns))
 }
 
 /// Parses the field `points`. A point without a time replaces no other.

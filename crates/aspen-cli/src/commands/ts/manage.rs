@@ -5,7 +5,7 @@ use aspen_layers::time_series::{
 };
 use serde_json::{Value as Json, json};
 
-use super::{selector, series_json, time};
+use super::{matching, selector, series_json, time};
 use crate::args::ts::{DropArgs, RetentionArgs, RollupArg, SeriesArgs, TsCreateArgs};
 use crate::commands::operations::with_progress;
 use crate::exit::CliError;
@@ -81,14 +81,10 @@ pub(super) async fn series(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let collection = layer.open(&args.name).await?;
-    let matchers = args.selector.matchers;
+    let matchers = &args.selector.matchers;
     let found = match &args.metric {
-        Some(metric) => collection.series(&selector(metric, matchers)).await?,
-        None => {
-            let mut all = collection.all_series().await?;
-            all.retain(|series| matchers.iter().all(|matcher| matcher.matches(series)));
-            all
-        }
+        Some(metric) => collection.series(&selector(&collection, metric, matchers).await?).await?,
+        None => matching(collection.all_series().await?, matchers)?,
     };
     if output.is_json() {
         let found: Vec<Json> = found.iter().map(|it| Json::Object(series_json(it))).collect();
@@ -162,9 +158,9 @@ pub(super) async fn drop(
             false => output.line(format!("removed {}", args.name)),
         };
     };
-    let selector = selector(metric, args.selector.matchers);
     let dropped = with_progress(async |progress| {
-        layer.clone().with_progress(progress).open(&args.name).await?.drop_series(&selector).await
+        let collection = layer.clone().with_progress(progress).open(&args.name).await?;
+        collection.drop_series(&selector(&collection, metric, &args.selector.matchers).await?).await
     })
     .await?;
     match output.is_json() {

@@ -27,7 +27,7 @@ pub(super) async fn query(
     for bound in [times.start, times.end].iter().filter(|bound| (1_000..=9_999).contains(*bound)) {
         output.remark(format!("{bound} is read as nanoseconds; years range from 1685 to 2255"));
     }
-    let selector = selector(&args.metric, args.selector.matchers.clone());
+    let selector = selector(&collection, &args.metric, &args.selector.matchers).await?;
     if let Some(limit) = args.points {
         let found = collection.points(&selector, times, limit).await?;
         if found.iter().all(|(_, points)| points.is_empty()) {

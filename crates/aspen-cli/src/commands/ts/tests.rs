@@ -270,3 +270,26 @@ async fn points_that_overwrite_each_other_are_counted() {
     let (_dir, path) = file("a.csv", "metric,time,value\na,1,1\nb,1,2\na,1,3\n");
     assert_eq!(parsed(&store, &format!("ts ingest m {path} --unit s")).await["replaced"], 1);
 }
+
+#[tokio::test]
+async fn a_drop_takes_only_the_series_that_were_meant() {
+    let store = Arc::new(MemoryStore::new());
+    text(&store, "ts create m").await;
+    let (_dir, path) = file("points.csv", "time,value,site\n1,1,a\n1,2,\"a,b\"\n1,3,c\n");
+    text(&store, &format!("ts ingest m {path} --unit s --metric rain")).await;
+    for (condition, problem) in [
+        ("site=a,b", "both a list and a value"),
+        ("sight!=c", "excludes no series"),
+        ("site!=C", "excludes no series"),
+        ("!sight", "excludes no series"),
+    ] {
+        let (message, _) = failure(&store, &format!("ts drop m rain --where {condition}")).await;
+        assert!(message.contains(problem), "{condition}: {message}");
+    }
+    for condition in [r#"site="a,b""#, "site!=c"] {
+        let dropped = text(&store, &format!("ts drop m rain --where {condition}")).await;
+        assert_eq!(dropped, "1 series dropped\n");
+    }
+    let left = parsed(&store, "ts series m").await;
+    assert_eq!(left["series"], json!([{"metric": "rain", "tags": {"site": "c"}}]));
+}

@@ -129,9 +129,13 @@ impl TimeSeries {
     /// interrupted run.
     ///
     /// # Errors
-    /// If more than [`super::SELECTED_SERIES_MAX`] series match; otherwise transaction errors.
+    /// If more than [`super::SELECTED_SERIES_MAX`] series match, or if a negated matcher excludes
+    /// no series of the metric, because it is probably misspelt; otherwise transaction errors.
     pub async fn drop_series(&self, selector: &Selector) -> Result<u64, TimeSeriesError> {
         let series = self.registry.select(selector).await?;
+        if !series.is_empty() {
+            self.registry.check_negations(selector).await?;
+        }
         let series: Vec<_> = series.into_iter().map(|(series, id)| (id, series)).collect();
         self.registry.drop_series(&series).await?;
         self.registry.purge_dropped().await?;

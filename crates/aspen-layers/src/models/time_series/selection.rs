@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::runtime::boxed;
-use aspen_core::{KeyRange, KeyValue, Position};
+use aspen_core::{InvalidRequest, KeyRange, KeyValue, Position};
 use aspen_txn::{RangeQuery, Snapshot};
 use futures_util::TryStreamExt;
 
@@ -106,15 +106,7 @@ impl SeriesRegistry {
         metric: &str,
         matcher: &Matcher,
     ) -> Result<Option<BTreeSet<SeriesId>>, TimeSeriesError> {
-        let ranges = match matcher {
-            Matcher::In { tag, values } => {
-                let ranges =
-                    values.iter().map(|value| self.keys.all_tagged(metric, tag, Some(value)));
-                ranges.collect::<Result<Vec<KeyRange>, _>>()?
-            }
-            Matcher::Exists { tag } => vec![self.keys.all_tagged(metric, tag, None)?],
-            Matcher::Not(_) => return Ok(None),
-        };
+        let Some(ranges) = self.index_ranges(metric, matcher)? else { return Ok(None) };
         let mut ids = BTreeSet::new();
         for range in ranges {
             let mut entries = snapshot.stream(RangeQuery::new(range).page(10_000));
@@ -125,6 +117,44 @@ impl SeriesRegistry {
             }
         }
         Ok(Some(ids))
+    }
+
+    /// The ranges of the tag index that list a matcher's series; `None` for a negation.
+    fn index_ranges(
+        &self,
+        metric: &str,
+        matcher: &Matcher,
+    ) -> Result<Option<Vec<KeyRange>>, TimeSeriesError> {
+        let tagged = |tag, value| self.keys.all_tagged(metric, tag, value);
+        Ok(match matcher {
+            Matcher::In { tag, values } => Some(
+                values.iter().map(|value| tagged(tag, Some(value))).collect::<Result<_, _>>()?,
+            ),
+            Matcher::Exists { tag } => Some(vec![tagged(tag, None)?]),
+            Matcher::Not(_) => None,
+        })
+    }
+
+    /// Refuses a negation that excludes no series of the metric, as a misspelt one does.
+    #[boxed]
+    pub(crate) async fn check_negations(&self, selector: &Selector) -> Result<(), TimeSeriesError> {
+        let metric = &selector.metric;
+        'matchers: for matcher in &selector.matchers {
+            let Matcher::Not(excluded) = matcher else { continue };
+            let (Matcher::In { tag, .. } | Matcher::Exists { tag }) = &**excluded else { continue };
+            let snapshot = self.database.snapshot_of(&self.keys.all()).await?;
+            for range in self.index_ranges(metric, excluded)?.into_iter().flatten() {
+                if snapshot.stream(RangeQuery::new(range).limit(1)).try_next().await?.is_some() {
+                    continue 'matchers;
+                }
+            }
+            let problem = format!(
+                "the negated condition on tag {tag:?} excludes no series of metric {metric:?}, so \
+                 nothing was dropped; check its spelling, or leave it out"
+            );
+            return Err(InvalidRequest::new(problem).into());
+        }
+        Ok(())
     }
 
     async fn named(
