@@ -126,8 +126,11 @@ paths:
     delete:
       operationId: deleteRange
       summary: Delete a range atomically
-      description: Needs a non-empty `prefix` or `from`.
+      description: >-
+        Needs a non-empty `prefix` or `from`. Deletes plain keys only, and is refused if the range names a layer's keys
+        or covers another namespace's layers. If `prefix` equals the namespace, the whole namespace is cleared.
       parameters:
+      - {$ref: '#/components/parameters/namespace'}
       - {$ref: '#/components/parameters/prefix'}
       - {$ref: '#/components/parameters/from'}
       - {$ref: '#/components/parameters/to'}

@@ -243,6 +243,9 @@ impl Cli {
             Command::Sql(_) | Command::Queue(_) | Command::Table(_) => true,
             Command::Locks | Command::Elections | Command::Operations => true,
             Command::Serve(_) | Command::Ui(_) => true,
+            Command::Kv { etcd: false, command: KvCommand::Del(args) } => {
+                args.prefix.is_some() || args.range.is_some()
+            }
             Command::Watch(args) => args.table.is_some() || args.collection.is_some(),
             Command::Import(ImportArgs { collection, .. })
             | Command::Export(ExportArgs { collection, .. })
@@ -253,8 +256,8 @@ impl Cli {
             Some(namespace) if uses_layers => Ok(namespace.clone()),
             Some(_) => Err(InvalidRequest::new(
                 "--namespace applies to doc, index, explain, ts, lock, elect and --collection, \
-                 and to sql, queue, table, locks, elections, operations, serve and ui; \
-                 give keys in full",
+                 and to sql, queue, table, locks, elections, operations, serve, ui and \
+                 kv del --prefix; give keys in full",
             )),
             None => {
                 let variable = std::env::var_os("ASPEN_NAMESPACE").filter(|_| uses_layers);

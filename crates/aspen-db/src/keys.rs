@@ -6,6 +6,7 @@ use aspen_core::{
     Key, KeyValueStore, Operation, OperationResult, ReadRequest, TransactionOutcome, Value,
     WriteCommand,
 };
+use aspen_layers::PlainDeletion;
 use bytes::Bytes;
 
 use crate::bounds::{byte_range, prefix_range};
@@ -66,15 +67,15 @@ impl Aspen {
         Ok(matches!(outcome.results[..], [OperationResult::Deleted { count: 1.. }]))
     }
 
-    /// Deletes every key that starts with a prefix, atomically; at most 100,000 of each shard.
+    /// Deletes every plain key that starts with a prefix, atomically; at most 100,000 of each
+    /// shard. Tables and other layers stay, unless the prefix is this handle's
+    /// [namespace](Aspen::namespace), which is then cleared.
     ///
     /// # Errors
-    /// On a [namespace's handle](Aspen::namespace), if the prefix is empty or covers another
-    /// namespace's tables or collections.
+    /// If the prefix is empty, names a layer's keys, or covers another namespace's layers.
     pub async fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
-        let range = prefix_range(prefix);
-        self.check_deletion(range.clone()).await?;
-        self.write(WriteCommand::DeleteRange { range }).await.map(drop)
+        let deletion = PlainDeletion::new(&self.layers.namespace, prefix_range(prefix))?;
+        self.write(deletion.command(self.if_open()?.client()).await?).await.map(drop)
     }
 
     /// Reads the keys in a range, such as `"a".."m"`, with their values.

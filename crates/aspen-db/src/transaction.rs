@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use aspen_core::KeyRange;
+use aspen_layers::PlainDeletion;
 use bytes::Bytes;
 
 use crate::bounds::{byte_range, prefix_range};
@@ -63,8 +63,8 @@ impl Aspen {
             async move {
                 let value = result.await?;
                 let deleted = std::mem::take(&mut *attempt.deleted());
-                for range in deleted {
-                    self.check_deletion(range).await?;
+                for deletion in deleted {
+                    deletion.check(self.client()).await?;
                 }
                 Ok(value)
             }
@@ -85,7 +85,6 @@ impl Aspen {
 #[derive(Clone)]
 pub struct Transaction {
     pub(crate) tx: aspen_txn::Transaction,
-    #[cfg_attr(not(feature = "documents"), expect(dead_code, reason = "only queries use it"))]
     pub(crate) db: Aspen,
     pub(crate) attempt: Arc<Attempt>,
 }
@@ -96,11 +95,11 @@ pub(crate) struct Attempt {
     /// Concurrent additions would read the same value, and one would be lost.
     pub(crate) adding: tokio::sync::Mutex<()>,
     /// The deleted prefixes, which are checked before the commit.
-    deleted: Mutex<Vec<KeyRange>>,
+    deleted: Mutex<Vec<PlainDeletion>>,
 }
 
 impl Attempt {
-    fn deleted(&self) -> MutexGuard<'_, Vec<KeyRange>> {
+    fn deleted(&self) -> MutexGuard<'_, Vec<PlainDeletion>> {
         self.deleted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -131,12 +130,13 @@ impl Transaction {
         Ok(self.tx.delete(to_key(key)?)?)
     }
 
-    /// Deletes every key that starts with a prefix. The commit fails where
-    /// [`Aspen::delete_prefix`] would.
+    /// Deletes every plain key that starts with a prefix. The commit fails where
+    /// [`Aspen::delete_prefix`] would, and if the prefix spans a layer's prefix that has plain
+    /// keys.
     pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
-        let range = prefix_range(prefix);
-        self.attempt.deleted().push(range.clone());
-        Ok(self.tx.delete_range(range)?)
+        let deletion = PlainDeletion::new(&self.db.layers.namespace, prefix_range(prefix))?;
+        self.attempt.deleted().push(deletion.clone());
+        Ok(deletion.ranges().iter().try_for_each(|range| self.tx.delete_range(range.clone()))?)
     }
 
     /// Reads the keys in a range, with their values.

@@ -117,7 +117,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     PUT "/ttl/{*key}" "ttl_ms expires_at persist" => Write expiry::change_key;
     GET "/range" "prefix from to limit reverse cursor paged keys_only etcd snapshot"
         => Query ranges::page;
-    DELETE "/range" "prefix from to" => Commit ranges::delete;
+    DELETE "/range" "namespace prefix from to" => Commit ranges::delete;
     GET "/count" "prefix from to etcd snapshot" => Query ranges::count;
     GET "/tree" "prefix from etcd" => Query browse::tree;
     GET "/history" "key limit etcd" => Query browse::history;

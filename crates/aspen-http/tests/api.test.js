@@ -72,6 +72,21 @@ test("conditional requests", async () => {
   await api.fails("400 invalid", "DELETE range?prefix=");
 });
 
+test("a range delete leaves tables, unless it clears their namespace", async () => {
+  const [entry, range] = ["tables/orders/a?namespace=shop/", "range?namespace=shop/&prefix=shop/"];
+  await api.ok(`PUT ${entry}`, { item: "lamp" });
+  for (const headers of [{}, { "idempotency-key": "leaves-tables" }]) {
+    await api.putAll(["shop/t1", "shop/tz"]);
+    assert.equal((await api.ok(`DELETE ${range}t`, "", headers)).deleted, 2);
+  }
+  const writes = [{ delete_range: { prefix: "shop/t" } }];
+  await api.fails("400 invalid", "POST commit", { tokens: [], writes });
+  await api.fails("400 invalid", "POST txn", { else: writes });
+  await api.fails("400 invalid", "DELETE range?prefix=shop/");
+  await api.ok(`GET ${entry}`);
+  assert.equal((await api.ok(`DELETE ${range}`)).deleted, 1);
+});
+
 test("pages show the state of the first one", async () => {
   for (const prefix of ["spread/", "partition\0"]) {
     for (const reverse of [false, true]) {

@@ -90,6 +90,7 @@ mod names;
 mod namespace;
 #[doc(hidden)]
 pub mod number;
+mod plain_deletion;
 mod removal_progress;
 pub mod sql;
 pub mod subspace;
@@ -105,6 +106,8 @@ pub use models::time_series;
 #[cfg(feature = "indexes")]
 pub use models::{index, query};
 pub use namespace::Namespace;
+#[doc(hidden)]
+pub use plain_deletion::PlainDeletion;
 pub use removal_progress::RemovalProgress;
 
 /// The README of the package, whose examples are compiled and run as tests.

@@ -2,11 +2,14 @@
 
 use std::str::FromStr;
 
-use aspen_core::{InvalidRequest, Key};
+use aspen_core::InvalidRequest;
 use bytes::Bytes;
 
 /// Leaves room for each layer's own prefix within that layer's limit.
 const NAMESPACE_BYTES_MAX: usize = 512;
+
+/// The prefixes within a namespace that layers use and that text can collide with, in key order.
+pub(crate) const LAYER_PREFIXES: [&str; 3] = ["coordination/", "table/", "timeseries/"];
 
 /// A prefix that is prepended to the layers' default prefixes. The default namespace is empty.
 ///
@@ -38,26 +41,10 @@ impl Namespace {
         let has_separator =
             self.0.last().is_none_or(|last| last.is_ascii() && !last.is_ascii_alphanumeric());
         // A collection's keys start with a packed integer, and the directory's with 0xfe.
-        has_separator || rest.starts_with(b"table/") || matches!(rest, [0x14..=0x1c | 0xfe, ..])
+        has_separator
+            || LAYER_PREFIXES.iter().any(|layer| rest.starts_with(layer.as_bytes()))
+            || matches!(rest, [0x14..=0x1c | 0xfe, ..])
     }
-
-    /// Returns whether a key is another namespace's table entry, or part of its directory of
-    /// collections.
-    pub fn is_foreign(&self, key: &Key) -> bool {
-        let bytes = key.as_bytes();
-        !self.contains(bytes) && (crate::table::is_entry_key(key) || is_directory_node(bytes))
-    }
-}
-
-/// A node's key is the namespace, `0xfe`, and a packed prefix that starts with the namespace again.
-fn is_directory_node(key: &[u8]) -> bool {
-    (0..key.len().min(NAMESPACE_BYTES_MAX + 1)).any(|at| {
-        let (namespace, rest) = key.split_at(at);
-        rest.strip_prefix(b"\xfe\x01").is_some_and(|packed| {
-            // Packing escapes a zero byte.
-            packed.starts_with(namespace.split(|byte| *byte == 0).next().unwrap_or_default())
-        })
-    })
 }
 
 impl FromStr for Namespace {

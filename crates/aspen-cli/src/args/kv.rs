@@ -174,13 +174,14 @@ pub(crate) struct DelArgs {
     /// The keys.
     #[arg(allow_negative_numbers = true)]
     pub(crate) keys: Vec<OsString>,
-    /// Delete all keys with this prefix.
+    /// Delete the plain keys with this prefix. Tables and other layers stay, unless the prefix is
+    /// the one given as --namespace, which is then cleared.
     #[arg(long, allow_negative_numbers = true)]
     pub(crate) prefix: Option<OsString>,
-    /// Delete all keys from FROM (inclusive) to TO (exclusive).
+    /// Delete the plain keys from FROM (inclusive) to TO (exclusive).
     #[arg(long, num_args = 2, value_names = ["FROM", "TO"], allow_negative_numbers = true)]
     pub(crate) range: Option<Vec<OsString>>,
-    /// Delete all keys in the store.
+    /// Delete all keys in the store, including those of tables and other layers.
     #[arg(long)]
     pub(crate) all: bool,
     #[command(flatten)]

@@ -7,6 +7,7 @@ pub(crate) mod value;
 pub(crate) mod write;
 
 use aspen_core::KeyValueStore;
+use aspen_layers::Namespace;
 
 use self::read::LeaseSource;
 use super::txn;
@@ -14,8 +15,10 @@ use crate::args::kv::KvCommand;
 use crate::exit::CliError;
 use crate::output::Output;
 
+/// `namespace` is `None` in the etcd keyspace, which has no layers.
 pub(super) async fn run(
     store: &dyn KeyValueStore,
+    namespace: Option<&Namespace>,
     leases: LeaseSource<'_>,
     command: KvCommand,
     output: &mut Output,
@@ -31,27 +34,28 @@ pub(super) async fn run(
         }
         KvCommand::Set(args) => write::set(store, args, output).await,
         KvCommand::Expire(args) => write::expire(leases, args, output).await,
-        KvCommand::Del(args) => write::del(store, args, output).await,
+        KvCommand::Del(args) => write::del(store, namespace, args, output).await,
         KvCommand::Scan(args) => scan::scan(store, args, output).await,
         KvCommand::Cas(args) => write::cas(store, args, output).await,
-        KvCommand::Txn { file } => txn::run(store, &file, output).await,
+        KvCommand::Txn { file } => txn::run(store, namespace, &file, output).await,
     }
 }
 
 /// Runs a command in the shards, or in the etcd keyspace.
 pub(super) async fn run_in(
     client: &aspen_client::Client,
+    namespace: &Namespace,
     is_etcd: bool,
     command: KvCommand,
     output: &mut Output,
 ) -> Result<(), CliError> {
     if !is_etcd {
-        return run(client, LeaseSource::Cluster(client), command, output).await;
+        return run(client, Some(namespace), LeaseSource::Cluster(client), command, output).await;
     }
     let missing = "the cluster has no etcd keyspace; start a node with --etcd-listen-client-urls";
     let keyspace = client.etcd_keyspace().await?;
     let keyspace = keyspace.ok_or_else(|| CliError::Invalid(missing.to_owned()))?;
-    run(&keyspace, LeaseSource::Group(&keyspace), command, output).await
+    run(&keyspace, None, LeaseSource::Group(&keyspace), command, output).await
 }
 
 #[cfg(test)]

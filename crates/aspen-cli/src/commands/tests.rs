@@ -45,9 +45,13 @@ impl Shell {
         let (store, space) = (self.store.clone(), &cli.namespace()?);
         let coordinator = aspen_layers::coordination::Coordinator::new(store.clone());
         let command: LocalBoxFuture<'_, _> = match cli.command {
-            Command::Kv { command, .. } => {
-                Box::pin(kv::run(&*self.store, LeaseSource::Group(&*self.store), command, out))
-            }
+            Command::Kv { command, .. } => Box::pin(kv::run(
+                &*self.store,
+                None,
+                LeaseSource::Group(&*self.store),
+                command,
+                out,
+            )),
             Command::Doc(args) => Box::pin(doc::run(store, space, args, out)),
             Command::Index(args) => Box::pin(index::run(store, space, args, out)),
             Command::Import(args) => Box::pin(import::run(store, None, space, args, out)),

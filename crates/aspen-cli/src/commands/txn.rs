@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use aspen_core::KeyValueStore;
+use aspen_layers::{Namespace, PlainDeletion};
 
 use super::input;
 use super::kv::outcome::print_branch;
@@ -12,6 +13,7 @@ use crate::txn;
 
 pub(super) async fn run(
     store: &dyn KeyValueStore,
+    namespace: Option<&Namespace>,
     file: &Path,
     output: &mut Output,
 ) -> Result<(), CliError> {
@@ -20,6 +22,9 @@ pub(super) async fn run(
         .map_err(|error| CliError::Invalid(error.to_string()).at(file.display().to_string()))?;
     if let Some(warning) = txn::warning(&description) {
         output.remark(format!("warning: {}: {warning}", file.display()));
+    }
+    if let Some(namespace) = namespace {
+        PlainDeletion::check_operations(namespace, &transaction, store).await?;
     }
     print_branch(&txn::write(store, transaction).await?, output)
 }

@@ -1,7 +1,8 @@
 //! Deletion of prefixes and whole tables.
 
 use aspen_db::raw::core::DELETE_RANGE_KEYS_MAX;
-use aspen_db::{Aspen, Result};
+use aspen_db::raw::layers::time_series::TimeSeriesLayer;
+use aspen_db::{Aspen, ErrorKind, Result};
 
 #[tokio::test]
 async fn a_namespace_cannot_delete_the_layers_of_another() -> Result<()> {
@@ -11,7 +12,7 @@ async fn a_namespace_cannot_delete_the_layers_of_another() -> Result<()> {
     }
     db.namespace("t3/")?.raw_collection("orders", Default::default()).await?;
     let (own, before) = (db.namespace("t1/")?, db.prefix("").all().await?);
-    for prefix in ["", "t", "t2/", "t2/table/st", "t3/", "table/"] {
+    for prefix in ["t", "t2/", "t2/table/st", "t3/", "table/"] {
         let alone = own.delete_prefix(prefix).await;
         for refused in [alone, own.transact(async |tx| tx.delete_prefix(prefix)).await] {
             assert!(refused.unwrap_err().to_string().contains("the prefix \"t1/\""), "{prefix}");
@@ -22,7 +23,72 @@ async fn a_namespace_cannot_delete_the_layers_of_another() -> Result<()> {
     assert_eq!(db.prefix("").all().await?, before);
     own.delete_prefix("t1/").await?;
     assert_eq!(db.prefix("").all().await?.len(), before.len() - 1);
-    db.delete_prefix("").await
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_prefix_deletes_plain_keys_and_leaves_the_layers() -> Result<()> {
+    let root = Aspen::memory_with_shards(2).await?;
+    for (db, own) in [(root.clone(), ""), (root.namespace("app/")?, "app/")] {
+        let key = |key: &str| format!("{own}{key}");
+        let orders = db.table::<u8, u8>("orders");
+        db.transact(async |tx| (0..=255).try_for_each(|id| tx.table(&orders).put(id, &1))).await?;
+        db.queue("jobs")?.send("job").await?;
+        TimeSeriesLayer::new(db.database())
+            .in_namespace(&own.parse()?)
+            .create("meters", Default::default())
+            .await?;
+        let before = root.prefix("").all().await?;
+        for (prefix, plain) in [("t", "t1"), ("t", "tz"), ("table", "tables"), ("c", "cart/1")] {
+            db.put(key(plain), "").await?;
+            db.delete_prefix(key(prefix)).await?;
+            assert_eq!(root.prefix("").all().await?, before, "{prefix}");
+            db.put(key(plain), "").await?;
+            db.transact(async |tx| tx.delete_prefix(key(prefix))).await?;
+            assert_eq!(root.prefix("").all().await?, before, "{prefix}");
+        }
+        for prefix in ["table/", "table/or", "coordination/queue/", "timeseries/"] {
+            assert_refused(&db, key(prefix), "belongs to").await;
+        }
+        assert_refused(&db, "", "an empty prefix").await;
+        db.put(key("table/reserved"), "").await?;
+        assert_refused(&db, key("t"), "table/reserved").await;
+        db.delete_prefix(key("table/r")).await?;
+        assert_eq!(root.prefix("").all().await?, before);
+    }
+    assert_refused(&root, "a", "belongs to").await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn plain_keys_may_use_the_prefix_of_an_unused_layer() -> Result<()> {
+    let db = Aspen::memory().await?;
+    for prefix in ["t", "table/"] {
+        db.put("table/12", "reserved").await?;
+        db.delete_prefix(prefix).await?;
+        assert_eq!(db.get("table/12").await?, None);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_prefix_cannot_delete_a_part_of_a_collection() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let orders = db.raw_collection("orders", Default::default()).await?;
+    let prefix = &orders.subspace().prefix()[..];
+    for prefix in [prefix, &prefix[..1], &[prefix, b"\0\x15\x01"].concat(), b"\xfe"] {
+        assert_refused(&db, prefix, "a collection").await;
+    }
+    Ok(())
+}
+
+async fn assert_refused(db: &Aspen, prefix: impl AsRef<[u8]> + Sync, problem: &str) {
+    let alone = db.delete_prefix(&prefix).await;
+    for refused in [alone, db.transact(async |tx| tx.delete_prefix(&prefix)).await] {
+        let error = refused.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Invalid);
+        assert!(error.to_string().contains(problem), "{error}");
+    }
 }
 
 #[tokio::test]

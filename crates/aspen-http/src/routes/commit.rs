@@ -5,6 +5,7 @@ mod writes;
 use aspen_core::{
     InvalidRequest, KeyRange, Operation, ReadReply, TRANSACTION_OPERATIONS_MAX, Transaction,
 };
+use aspen_layers::PlainDeletion;
 use aspen_text::Dialect::Http;
 use aspen_text::fields::Object;
 use aspen_text::txn::numbers::{Fitted, number_keys};
@@ -37,6 +38,7 @@ pub(super) async fn commit(call: &mut Call) -> Result<Reply> {
     let success = commit.writes.iter().filter_map(Write::plain).cloned().collect();
     let plain = Transaction { success, ..Transaction::default() };
     plain.validate()?;
+    PlainDeletion::check_operations(&call.namespace, &plain, call.client()).await?;
     if commit.writes.is_empty() {
         call.idempotency = None;
     }

@@ -99,10 +99,11 @@ pub(super) async fn remove(call: &Call, key: Key) -> Result<Reply> {
 }
 
 pub(super) fn deleted(outcome: &TransactionOutcome) -> Reply {
-    let count = match outcome.results.first() {
-        Some(OperationResult::Deleted { count }) => *count,
+    let counts = outcome.results.iter().map(|result| match result {
+        OperationResult::Deleted { count } => *count,
         _ => 0,
-    };
+    });
+    let count: u64 = counts.sum();
     json!({"deleted": count, "revision": Http.revision(outcome.revision)}).into()
 }
 

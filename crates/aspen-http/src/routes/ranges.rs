@@ -2,8 +2,9 @@
 
 use aspen_core::{
     Cursor, Key, KeyRange, KeyValue, KeyValueStore, Position, Projection, Revision,
-    SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX, ScanOrder, ScanPage, ScanRequest, WriteCommand,
+    SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX, ScanOrder, ScanPage, ScanRequest,
 };
+use aspen_layers::PlainDeletion;
 use aspen_text::Dialect::Http;
 use aspen_text::removal::check_removal;
 use bytes::Bytes;
@@ -43,21 +44,22 @@ pub(super) async fn count(call: &Call) -> Result<Reply> {
 pub(super) async fn delete(call: &Call) -> Result<Reply> {
     let range = call.params.range()?;
     check_removal(&range).map_err(|detail| Code::Invalid.because(detail))?;
+    let deletion = PlainDeletion::new(&call.namespace, range.clone())?;
     let Some(idempotency) = &call.idempotency else {
-        return Ok(deleted(&call.client().write(WriteCommand::DeleteRange { range }).await?));
+        let command = deletion.command(call.client()).await?;
+        return Ok(deleted(&call.client().write(command).await?));
     };
-    let range = &range;
-    idempotency.check_range(range)?;
+    let deletion = &deletion;
+    idempotency.check_range(&range)?;
     idempotency::run(call, &range.start, &|tx| {
         Box::pin(async move {
-            tx.add_read_conflict_range(range.clone()).await?;
-            let (page, _) = scan(call, count_request(range), None).await?;
-            tx.delete_range(range.clone())?;
-            Ok(Answer::with_revision(
-                json!({"deleted": page.count}),
-                "revision",
-                vec![range.clone()],
-            ))
+            let (ranges, mut count) = (deletion.clone().resolve(call.client()).await?, 0);
+            for range in &ranges {
+                tx.add_read_conflict_range(range.clone()).await?;
+                count += scan(call, count_request(range), None).await?.0.count;
+                tx.delete_range(range.clone())?;
+            }
+            Ok(Answer::with_revision(json!({"deleted": count}), "revision", ranges))
         })
     })
     .await

@@ -3,6 +3,7 @@
 use aspen_core::{
     Consistency, InvalidRequest, Key, KeyValueStore, Operation, READ_KEYS_MAX, ReadRequest,
 };
+use aspen_layers::PlainDeletion;
 use aspen_text::Dialect::Http;
 use aspen_text::fields::{InputError, Object, error};
 use aspen_text::txn;
@@ -49,6 +50,7 @@ pub(super) async fn read(call: &mut Call) -> Result<Reply> {
 pub(super) async fn conditional(call: &mut Call) -> Result<Reply> {
     let transaction = txn::json::transaction(&call.arguments().await?)?;
     transaction.validate()?;
+    PlainDeletion::check_operations(&call.namespace, &transaction, call.client()).await?;
     let reads = transaction.success.iter().chain(&transaction.failure).any(is_read);
     let _query = if reads { Some(call.caller.limits.queries.take_soon().await?) } else { None };
     if let Some(idempotency) = &call.idempotency {

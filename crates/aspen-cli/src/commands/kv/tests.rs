@@ -19,10 +19,13 @@ use crate::output::tests::Captured;
 async fn aspen(store: &dyn KeyValueStore, line: &[&str]) -> (String, u8) {
     let words = ["aspen", "kv"].iter().chain(line);
     let cli = Cli::try_parse_from(words).unwrap();
+    let namespace = cli.namespace().unwrap();
     let Command::Kv { command, .. } = cli.command else { panic!("only kv commands here") };
     let sink = Captured::default();
     let mut output = Output::new(cli.global.json, Box::new(sink.clone()));
-    let result = run(store, LeaseSource::Group(&MemoryStore::new()), command, &mut output).await;
+    let result =
+        run(store, Some(&namespace), LeaseSource::Group(&MemoryStore::new()), command, &mut output)
+            .await;
     (sink.text(), result.err().map_or(0, |error| error.status().code()))
 }
 
@@ -200,6 +203,22 @@ async fn del_takes_prefixes_and_ranges() {
     for unset in [&["del", "--prefix", ""][..], &["del", "--range", "", "z"], &["del", ""]] {
         assert_eq!(aspen(&store, unset).await.1, 2, "{unset:?}");
     }
+    assert_eq!(aspen(&store, &["del", "--all"]).await.0, "1 deleted\n");
+}
+
+#[tokio::test]
+async fn del_leaves_tables_unless_it_clears_their_namespace() {
+    let store = MemoryStore::new();
+    for key in ["t1", "tz", "table/orders/\u{14}", "app/table/orders/\u{14}"] {
+        aspen(&store, &["set", key, "1"]).await;
+    }
+    assert_eq!(aspen(&store, &["del", "--prefix", "t"]).await.0, "2 deleted\n");
+    assert_eq!(aspen(&store, &["del", "--range", "s", "u"]).await.0, "0 deleted\n");
+    for prefix in ["table/", "app/"] {
+        assert_eq!(aspen(&store, &["del", "--prefix", prefix]).await.1, 2, "{prefix}");
+    }
+    let clear = ["del", "--prefix", "app/", "--namespace", "app/"];
+    assert_eq!(aspen(&store, &clear).await.0, "1 deleted\n");
     assert_eq!(aspen(&store, &["del", "--all"]).await.0, "1 deleted\n");
 }
 

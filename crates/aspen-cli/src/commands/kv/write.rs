@@ -12,6 +12,7 @@ use aspen_core::{
     Rejection, Revision, SCAN_RESULTS_MAX, ScanRequest, Transaction, TransactionOutcome,
     WriteCommand, WriteError, WriteFailure,
 };
+use aspen_layers::{Namespace, PlainDeletion};
 use aspen_text::Dialect;
 use serde_json::json;
 
@@ -92,15 +93,21 @@ pub(crate) async fn incr(
 
 pub(crate) async fn del(
     store: &dyn KeyValueStore,
+    namespace: Option<&Namespace>,
     args: DelArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let deletion = deletion(&args)?;
-    let (deleted, revision) = match (store.write(deletion.clone()).await, deletion) {
-        (Err(error), WriteCommand::DeleteRange { range }) if is_too_large(&error) => {
-            delete_in_chunks(store, range).await?
+    let deletion = match (deletion(&args)?, namespace) {
+        (WriteCommand::DeleteRange { range }, Some(namespace)) if !args.all => {
+            PlainDeletion::new(namespace, range)?.command(store).await?
         }
-        (outcome, _) => counted(&outcome?),
+        (deletion, _) => deletion,
+    };
+    let (deleted, revision) = match store.write(deletion.clone()).await {
+        Err(error) if is_too_large(&error) && args.keys.is_empty() => {
+            delete_in_chunks(store, deletion).await?
+        }
+        outcome => counted(&outcome?),
     };
     match output.is_json() {
         true => output.json(&json!({"deleted": deleted, "revision": text::revision(revision)})),
@@ -129,26 +136,35 @@ fn is_too_large(error: &WriteError) -> bool {
     matches!(error.failure, WriteFailure::Rejected(Rejection::Invalid(_)))
 }
 
-/// Deletes a range that holds too many keys for one write, page by page.
+/// Deletes ranges that hold too many keys for one write, page by page.
 async fn delete_in_chunks(
     store: &dyn KeyValueStore,
-    mut range: KeyRange,
+    deletion: WriteCommand,
 ) -> Result<(u64, Revision), CliError> {
     let (mut deleted, mut revision) = (0, Revision::ZERO);
-    loop {
-        let page = store
-            .scan_first(ScanRequest {
-                projection: Projection::KeysOnly,
-                limit: SCAN_RESULTS_MAX,
-                ..ScanRequest::new(range.clone())
-            })
-            .await?;
-        let Some(last) = page.entries.last() else { return Ok((deleted, revision)) };
-        let chunk = KeyRange { end: KeyRange::single(&last.key).end, ..range.clone() };
-        range.start = chunk.end.clone().unwrap_or_default();
-        let (count, at) = counted(&store.write(WriteCommand::DeleteRange { range: chunk }).await?);
-        (deleted, revision) = (deleted + count, at);
+    for operation in deletion.into_transaction()?.success {
+        let Operation::DeleteRange { mut range } = operation else { continue };
+        while let Some(last) = last_of_page(store, &range).await? {
+            let start = std::mem::replace(&mut range.start, last.successor());
+            let chunk =
+                WriteCommand::DeleteRange { range: KeyRange::half_open(start, last.successor()) };
+            let (count, at) = counted(&store.write(chunk).await?);
+            (deleted, revision) = (deleted + count, at);
+        }
     }
+    Ok((deleted, revision))
+}
+
+async fn last_of_page(
+    store: &dyn KeyValueStore,
+    range: &KeyRange,
+) -> Result<Option<Key>, CliError> {
+    let request = ScanRequest {
+        projection: Projection::KeysOnly,
+        limit: SCAN_RESULTS_MAX,
+        ..ScanRequest::new(range.clone())
+    };
+    Ok(store.scan_first(request).await?.entries.pop().map(|entry| entry.key))
 }
 
 /// How many keys a write deleted, and its revision.

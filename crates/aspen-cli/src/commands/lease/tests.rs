@@ -18,6 +18,7 @@ async fn aspen(store: &MemoryStore, line: &str) -> (String, u8) {
         Command::Kv { command, .. } => {
             super::super::kv::run(
                 store,
+                None,
                 crate::commands::kv::read::LeaseSource::Group(store),
                 command,
                 &mut output,

@@ -22,7 +22,7 @@ async fn txn(store: &dyn KeyValueStore, script: &str) -> (String, String, u8) {
     std::fs::write(&file, script).unwrap();
     let sink = Captured::default();
     let mut output = Output::new(false, Box::new(sink.clone()));
-    let result = run(store, &file, &mut output).await;
+    let result = run(store, Some(&Namespace::default()), &file, &mut output).await;
     let error = result.err();
     let message = error.as_ref().and_then(CliError::message).unwrap_or_default();
     (sink.text(), message, error.map_or(0, |error| error.status().code()))
@@ -106,4 +106,12 @@ async fn a_value_that_changes_meanwhile_is_looked_at_again() {
     let store = Overtaken { store: MemoryStore::new(), is_first: AtomicBool::new(true) };
     assert_eq!(txn(&store, "\nadd n 1").await.2, 0);
     assert_eq!(stored(&store, "n").await, b"101");
+}
+
+#[tokio::test]
+async fn a_range_with_a_table_is_not_deleted() {
+    let store = MemoryStore::new();
+    assert_eq!(txn(&store, "put table/orders/& 1").await.2, 0);
+    let (_, message, code) = txn(&store, "del --prefix t").await;
+    assert!(code == 2 && message.contains("belongs to a table"), "{message}");
 }

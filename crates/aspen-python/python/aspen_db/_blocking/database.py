@@ -159,9 +159,10 @@ class Database:
         return self._handle.delete(key).wait()
 
     def delete_prefix(self, prefix: Data) -> None:
-        """Delete every key that starts with a prefix, atomically; at most 100,000 of each shard.
+        """Delete the plain keys that start with a prefix, atomically; at most 100,000 a shard.
 
-        A namespace's handle refuses a prefix that covers other namespaces' tables or collections.
+        Tables and other layers stay, unless the prefix is this handle's namespace. A prefix is
+        refused if it is empty, names a layer's keys, or covers another namespace's layers.
         """
         warn_if_in_transaction("tx.delete_prefix")
         self._handle.delete_prefix(prefix).wait()
