@@ -1,9 +1,11 @@
 //! Reads a document collection for SQL.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aspen_core::{Key, KeyRange, KeyValue, SqlError, Value};
 use serde_json::Value as Json;
+use serde_json::value::RawValue;
 
 use super::layer_table::{ReadRange, unreadable};
 use crate::Namespace;
@@ -61,7 +63,11 @@ impl StoredDocuments {
         let Ok(key) = metadata_key(directory.subspace()) else { return Ok(None) };
         // A collection that is being dropped has no metadata.
         let Some(stored) = get(&key, read)? else { return Ok(None) };
-        let metadata: Json = serde_json::from_slice(stored.as_bytes()).map_err(unreadable(&key))?;
+        // A schema that cannot be parsed must not block reads.
+        let fields: BTreeMap<String, &RawValue> =
+            serde_json::from_slice(stored.as_bytes()).map_err(unreadable(&key))?;
+        let parse = |raw: &RawValue| serde_json::from_str::<Json>(raw.get()).unwrap_or_default();
+        let metadata: Json = fields.into_iter().map(|(name, raw)| (name, parse(raw))).collect();
         let count = metadata["partitions"].as_u64().and_then(|count| count.try_into().ok());
         let count = count
             .filter(|_| metadata["format"] == FORMAT)

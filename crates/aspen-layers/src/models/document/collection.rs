@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::metadata::Metadata;
 use super::opened::OpenedCollection;
 use super::unknown_fields::KnownFields;
-use super::{CollectionOptions, DocumentError, DocumentIndex};
+use super::{CollectionOptions, DocumentError};
 use crate::index::{Intent, Keys};
 use crate::models::removal_mark::set_removal_mark;
 use crate::subspace::Subspace;
@@ -58,10 +58,7 @@ impl Collection {
         subspace: &Subspace,
         options: &CollectionOptions,
     ) -> Result<(), DocumentError> {
-        let metadata = Metadata { generation: 1, options: options.clone() };
-        metadata.schema()?;
-        options.indexes.iter().try_for_each(DocumentIndex::check_new)?;
-        metadata.definition()?.validate()?;
+        let metadata = Metadata::new(options.clone())?;
         let key = Metadata::key(subspace)?;
         if tx.get(&key).await?.is_some() {
             return Err(DocumentError::CollectionExists { name: subspace.described() });
@@ -150,15 +147,11 @@ impl Collection {
         let key = Metadata::key(subspace)?;
         let changed = async |tx: Transaction| {
             let mut metadata = Metadata::read(&tx, subspace).await?;
-            let indexes = metadata.options.indexes.clone();
-            change(&mut metadata.options)?;
-            metadata.generation += 1;
-            metadata.schema()?;
-            let all = metadata.options.indexes.iter();
-            all.filter(|index| !indexes.contains(index)).try_for_each(DocumentIndex::check_new)?;
-            metadata.definition()?.validate()?;
+            let (mut options, indexes) = (metadata.options.clone(), metadata.options.indexes.len());
+            change(&mut options)?;
+            metadata.change(options)?;
             let (key, value) = (key.clone(), metadata.encode()?);
-            match metadata.options.indexes.len() < indexes.len() {
+            match metadata.options.indexes.len() < indexes {
                 true => set_removal_mark(&tx, key, value)?,
                 false => tx.set(key, value)?,
             }

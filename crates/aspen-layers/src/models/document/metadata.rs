@@ -4,9 +4,10 @@ use aspen_core::{Key, Value as StoredValue};
 use aspen_txn::Transaction;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::codec::DocumentCodec;
-use super::schema::Schema;
+use super::schema::{Dialect, InvalidSchema, Schema};
 use super::{DocumentError, DocumentIndex};
 use crate::index::{CollectionDefinition, Placement};
 use crate::models::document_layout::{FORMAT, metadata_key, placement};
@@ -55,7 +56,8 @@ struct StoredMetadata {
     partitions: u8,
     indexes: Vec<DocumentIndex>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    schema: Option<Value>,
+    /// Parsed separately, so that no schema makes the metadata unreadable.
+    schema: Option<Box<RawValue>>,
 }
 
 /// The metadata of a collection.
@@ -63,9 +65,35 @@ struct StoredMetadata {
 pub(crate) struct Metadata {
     pub(crate) generation: u64,
     pub(crate) options: CollectionOptions,
+    dialect: Dialect,
 }
 
 impl Metadata {
+    /// The metadata of a new collection.
+    pub(crate) fn new(options: CollectionOptions) -> Result<Self, DocumentError> {
+        let mut metadata = Self {
+            generation: 0,
+            options: CollectionOptions::default(),
+            dialect: Dialect::Standard,
+        };
+        metadata.change(options)?;
+        Ok(metadata)
+    }
+
+    /// Begins the next generation. Only the options that change are checked, so a stored schema
+    /// keeps its meaning and cannot block other changes.
+    pub(crate) fn change(&mut self, options: CollectionOptions) -> Result<(), DocumentError> {
+        if options.schema != self.options.schema {
+            self.dialect = Dialect::Standard;
+            options.schema.as_ref().map(|it| Schema::compile(it, self.dialect)).transpose()?;
+        }
+        let mut added = options.indexes.iter().filter(|it| !self.options.indexes.contains(it));
+        added.try_for_each(DocumentIndex::check_new)?;
+        self.options = options;
+        self.generation += 1;
+        Ok(self.definition()?.validate()?)
+    }
+
     /// The key of the metadata: in the partition of the collection's prefix, whatever its
     /// placement.
     pub(crate) fn key(subspace: &Subspace) -> Result<Key, DocumentError> {
@@ -93,10 +121,15 @@ impl Metadata {
             Placement::Global => 0,
             Placement::Local { partitions } => partitions,
         };
-        let generation = self.generation;
+        let not_json =
+            |error: serde_json::Error| DocumentError::NotJson { problem: error.to_string() };
+        let schema = schema.map(|mut schema| {
+            self.dialect.mark(&mut schema);
+            to_raw_value(&schema)
+        });
+        let (generation, schema) = (self.generation, schema.transpose().map_err(not_json)?);
         let stored = StoredMetadata { format: FORMAT, generation, partitions, indexes, schema };
-        let bytes = serde_json::to_vec(&stored)
-            .map_err(|error| DocumentError::NotJson { problem: error.to_string() })?;
+        let bytes = serde_json::to_vec(&stored).map_err(not_json)?;
         Ok(StoredValue::new(bytes)?)
     }
 
@@ -111,12 +144,17 @@ impl Metadata {
             return Err(damaged(format!("unsupported format {format}, expected {FORMAT}")));
         }
         let placement = placement(partitions);
-        Ok(Self { generation, options: CollectionOptions { schema, placement, indexes } })
+        // A schema that cannot be parsed is kept as its text, which refuses every write.
+        let mut schema =
+            schema.map(|raw| serde_json::from_str(raw.get()).unwrap_or_else(|_| raw.get().into()));
+        let dialect = schema.as_mut().map_or(Dialect::Standard, Dialect::unmark);
+        Ok(Self { generation, options: CollectionOptions { schema, placement, indexes }, dialect })
     }
 
     /// The compiled schema.
-    pub(crate) fn schema(&self) -> Result<Option<Schema>, DocumentError> {
-        self.options.schema.as_ref().map(Schema::compile).transpose()
+    pub(super) fn schema(&self) -> Result<Option<Schema>, InvalidSchema> {
+        let compiled = self.options.schema.as_ref().map(|it| Schema::compile(it, self.dialect));
+        compiled.transpose().map_err(InvalidSchema::of_stored)
     }
 
     /// The definition for the index layer.

@@ -1,5 +1,7 @@
 //! A handle's view of a collection: one generation of its metadata.
 
+use std::sync::OnceLock;
+
 use aspen_core::runtime::boxed;
 use aspen_txn::{Database, Transaction};
 use serde_json::Value;
@@ -7,7 +9,7 @@ use serde_json::Value;
 use super::codec::{Body, DocumentCodec};
 use super::field_recorder::FieldRecorder;
 use super::metadata::Metadata;
-use super::schema::Schema;
+use super::schema::{InvalidSchema, Schema};
 use super::{DOCUMENT_BYTES_MAX, DocumentError, DocumentId, shape};
 use crate::index::{self, Change, IndexError, Intent, Opening};
 use crate::models::field_list::FieldList;
@@ -19,7 +21,8 @@ const OPEN_ATTEMPTS_MAX: u32 = 10;
 /// A collection as defined by one generation of its metadata.
 pub(crate) struct OpenedCollection {
     pub(crate) metadata: Metadata,
-    schema: Option<Schema>,
+    /// Compiled for the first write, so that no schema delays or blocks a read.
+    schema: OnceLock<Result<Option<Schema>, InvalidSchema>>,
     pub(super) fields: FieldRecorder,
     pub(crate) records: index::Collection<DocumentCodec>,
 }
@@ -45,7 +48,7 @@ impl OpenedCollection {
             let mut stored = database.run(async |tx| tx.get_many(&keys).await).await?.into_iter();
             let metadata = Metadata::from_stored(subspace, stored.next().flatten())?;
             let fields = FieldRecorder::new(keys[1].clone(), stored.next().flatten());
-            let schema = metadata.schema()?;
+            let schema = OnceLock::new();
             match index::Collection::open_with(&opening, database, subspace, metadata.definition()?)
                 .await
             {
@@ -82,14 +85,16 @@ impl OpenedCollection {
     /// Checks a document, and encodes it.
     pub(crate) fn body(&self, document: &Value) -> Result<Body, DocumentError> {
         shape::check(document)?;
-        if let Some(schema) = &self.schema {
-            schema.check(document)?;
-        }
         let body = Body::of(document.clone());
-        match body.text().len() {
-            bytes if bytes > DOCUMENT_BYTES_MAX => Err(DocumentError::TooLarge { bytes }),
-            _ => Ok(body),
+        let bytes = body.text().len();
+        if bytes > DOCUMENT_BYTES_MAX {
+            return Err(DocumentError::TooLarge { bytes });
         }
+        let schema = self.schema.get_or_init(|| self.metadata.schema());
+        if let Some(schema) = schema.as_ref().map_err(Clone::clone)? {
+            schema.check(document, bytes)?;
+        }
+        Ok(body)
     }
 }
 

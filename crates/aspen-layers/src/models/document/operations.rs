@@ -229,10 +229,12 @@ impl Collection {
         let written = opened.write(tx, &writes).await;
         let must_repeat = match &written {
             Err(DocumentError::Index(error)) => is_outdated(error),
-            // The schema is checked first, and another client may have relaxed it.
-            Err(DocumentError::Schema(_)) => {
-                Metadata::read(tx, self.subspace()).await?.generation > opened.metadata.generation
-            }
+            // The schema is checked first, and another client may have replaced it.
+            Err(
+                DocumentError::Schema(_)
+                | DocumentError::InvalidSchema { .. }
+                | DocumentError::Invalid(_),
+            ) => Metadata::read(tx, self.subspace()).await?.generation > opened.metadata.generation,
             _ => false,
         };
         if must_repeat { self.refresh().await?.write(tx, &writes).await } else { written }

@@ -413,7 +413,7 @@ fn a_list_compares_arrays_and_objects_by_their_contents() {
             [json!({"x": 1, "y": 2}), json!({"x": 2}), json!([1, 1]), json!([1]), json!(7)];
         for (number, value) in values.iter().enumerate() {
             let (id, document) = (id(&number.to_string()), json!({"a": value, "b": [value, 0]}));
-            database.run(async |tx| documents.put(&tx, &id, &document).await).await.unwrap();
+            database.run(async |tx| documents.insert(&tx, &id, &document).await).await.unwrap();
         }
         for (text, expected) in [
             (r#"a in [{"y": 2.0, "x": 1}]"#, "0"),
