@@ -98,3 +98,52 @@ pub fn sum(key: &Key, current: Option<&Value>, delta: i64) -> Result<i64, Invali
         InvalidRequest::new(format!("adding {delta} to {current} in key {key} overflows 64 bits"))
     })
 }
+
+/// Checks that every number in a JSON text is within the range of a 64-bit float. A program with
+/// serde_json's `arbitrary_precision` can write `1e400`, which other programs cannot parse.
+///
+/// # Errors
+/// A message that names the first number out of range.
+pub fn check_json_numbers(json: &[u8]) -> Result<(), String> {
+    for token in json_numbers(json) {
+        // Without an exponent, it takes 309 digits to overflow.
+        if token.len() > 308 || token.iter().any(|byte| matches!(byte, b'e' | b'E')) {
+            let text = String::from_utf8_lossy(token);
+            if text.parse().is_ok_and(f64::is_infinite) {
+                return Err(format!(
+                    "the number {text:.40} is too large for a 64-bit float; store it as a string"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the numbers of a JSON text, as they are written.
+pub(crate) fn json_numbers(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let is_part = |byte: &&u8| matches!(byte, b'-' | b'+' | b'.' | b'e' | b'E' | b'0'..=b'9');
+    std::iter::from_fn(move || {
+        loop {
+            match rest.first()? {
+                b'"' => rest = &rest[string_len(rest)..],
+                b'-' | b'0'..=b'9' => {
+                    return rest.split_off(..rest.iter().take_while(is_part).count());
+                }
+                _ => rest = &rest[1..],
+            }
+        }
+    })
+}
+
+/// The length of the string literal at the start of a text, with its quotes.
+pub(crate) fn string_len(text: &[u8]) -> usize {
+    let mut at = 1;
+    while let Some(byte) = text.get(at) {
+        match byte {
+            b'\\' => at += 2,
+            b'"' => return at + 1,
+            _ => at += 1,
+        }
+    }
+    text.len()
+}

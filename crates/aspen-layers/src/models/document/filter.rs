@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::field::{self, EXACT_PREFIX, ID_PATH, element, exact_element};
 use super::{DocumentError, shape};
+use crate::number::string_len;
 use crate::query::{self, Interval, Predicate, Test};
 use crate::tuple::Element;
 
@@ -305,7 +306,7 @@ fn value_len(text: &[u8]) -> usize {
     let (mut at, mut depth) = (0, 0_usize);
     while let Some(byte) = text.get(at) {
         match byte {
-            b'"' => at += shape::string_len(&text[at..]),
+            b'"' => at += string_len(&text[at..]),
             b'[' | b'{' => (at, depth) = (at + 1, depth + 1),
             b']' | b'}' => (at, depth) = (at + 1, depth.saturating_sub(1)),
             b')' | b' ' | b'\t' | b'\n' | b'\r' if depth == 0 => return at,

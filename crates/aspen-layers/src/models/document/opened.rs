@@ -90,6 +90,7 @@ impl OpenedCollection {
         if bytes > DOCUMENT_BYTES_MAX {
             return Err(DocumentError::TooLarge { bytes });
         }
+        shape::check_numbers(body.text())?;
         let schema = self.schema.get_or_init(|| self.metadata.schema());
         if let Some(schema) = schema.as_ref().map_err(Clone::clone)? {
             schema.check(document, bytes)?;

@@ -189,7 +189,9 @@ fn check_size(schema: &Value, dialect: Dialect) -> Result<(), InvalidSchema> {
     if dialect == Dialect::Standard && shape::depth(schema, DOCUMENT_DEPTH_MAX).is_none() {
         return Err(InvalidSchema::new(DocumentError::TooDeep));
     }
-    match schema.to_string().len() {
+    let text = schema.to_string();
+    shape::check_numbers(text.as_bytes()).map_err(InvalidSchema::new)?;
+    match text.len() {
         ..=SCHEMA_BYTES_MAX => Ok(()),
         bytes => Err(InvalidSchema::new(format!(
             "{bytes} bytes exceed the limit of {SCHEMA_BYTES_MAX} bytes (SCHEMA_BYTES_MAX)"

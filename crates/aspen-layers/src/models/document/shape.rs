@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::DocumentError;
 use crate::index::COLLECTION_RECORD_BYTES_MAX;
+use crate::number::{check_json_numbers, json_numbers};
 
 /// The largest document, in bytes of compact JSON.
 pub const DOCUMENT_BYTES_MAX: usize = COLLECTION_RECORD_BYTES_MAX;
@@ -76,48 +77,22 @@ pub fn parse(text: &[u8]) -> Result<Value, DocumentError> {
         .map_err(|error| DocumentError::NotJson { problem: error.to_string() })?;
     match integer_out_of_range(text) {
         Some(digits) => Err(DocumentError::IntegerOutOfRange { digits }),
-        None => Ok(value),
+        None => check_numbers(text).map(|()| value),
     }
+}
+
+/// Refuses a JSON text with a number that other programs could not parse.
+pub(crate) fn check_numbers(text: &[u8]) -> Result<(), DocumentError> {
+    check_json_numbers(text).map_err(|problem| DocumentError::NotJson { problem })
 }
 
 /// The first integer of a JSON text that fits neither `i64` nor `u64`.
 fn integer_out_of_range(text: &[u8]) -> Option<String> {
-    let mut rest = text;
-    while let Some(byte) = rest.first() {
-        let len = match byte {
-            b'"' => string_len(rest),
-            b'-' | b'0'..=b'9' => number_len(rest),
-            _ => 1,
-        };
-        let (token, after) = rest.split_at(len.min(rest.len()));
-        if *byte != b'"' && len > 18 && token.iter().all(|byte| matches!(byte, b'-' | b'0'..=b'9'))
-        {
-            let digits = std::str::from_utf8(token).unwrap_or_default();
-            if digits.parse::<i64>().is_err() && digits.parse::<u64>().is_err() {
-                return Some(digits.chars().take(40).collect());
-            }
-        }
-        rest = after;
-    }
-    None
-}
-
-/// The length of the string literal at the start of a text, with its quotes.
-pub(crate) fn string_len(text: &[u8]) -> usize {
-    let mut at = 1;
-    while let Some(byte) = text.get(at) {
-        match byte {
-            b'\\' => at += 2,
-            b'"' => return at + 1,
-            _ => at += 1,
-        }
-    }
-    text.len()
-}
-
-fn number_len(text: &[u8]) -> usize {
-    let is_part = |byte: &u8| matches!(byte, b'-' | b'+' | b'.' | b'e' | b'E' | b'0'..=b'9');
-    text.iter().take_while(|byte| is_part(byte)).count()
+    let is_integer = |token: &[u8]| token.iter().all(|byte| matches!(byte, b'-' | b'0'..=b'9'));
+    let long = json_numbers(text).filter(|token| token.len() > 18 && is_integer(token));
+    long.map(String::from_utf8_lossy)
+        .find(|digits| digits.parse::<i64>().is_err() && digits.parse::<u64>().is_err())
+        .map(|digits| digits.chars().take(40).collect())
 }
 
 #[cfg(test)]
@@ -136,6 +111,16 @@ mod tests {
         let nested = |levels| (0..levels).fold(json!({}), |inner, _| json!({"a": inner}));
         assert!(check(&nested(DOCUMENT_DEPTH_MAX - 1)).is_ok());
         assert!(matches!(check(&nested(DOCUMENT_DEPTH_MAX)), Err(DocumentError::TooDeep)));
+    }
+
+    #[test]
+    fn numbers_beyond_a_float_are_refused() {
+        assert!(check_numbers(br#"{"1e400": ["\"1e400", true, 1.7e308, 1e-400, -0.0]}"#).is_ok());
+        for number in ["1e400", "-1.8E+308", &"9".repeat(309)] {
+            let text = format!(r#"{{"a\\": [false, {number}]}}"#);
+            let error = check_numbers(text.as_bytes()).unwrap_err();
+            assert!(error.to_string().contains("too large for a 64-bit float"), "{error}");
+        }
     }
 
     #[test]
