@@ -1,7 +1,7 @@
 //! The open set of client requests.
 //!
-//! [`crate::ClientRequest`] is frozen, because a new variant would break exhaustive matches. Every
-//! newer request is a type that implements [`Request`] and travels as an [`EncodedRequest`].
+//! Every request that is not a [`crate::ClientRequest`] is a type that implements [`Request`] and
+//! travels as an [`EncodedRequest`].
 //!
 //! Clients resend a request whose response was lost, so every request must be safe to repeat. Once
 //! released, the encodings of a request and its response are fixed; a change takes a new id.

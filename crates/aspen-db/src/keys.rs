@@ -26,8 +26,8 @@ impl Aspen {
         self.write(WriteCommand::Set { key, value }).await.map(drop)
     }
 
-    /// Sets a key that is deleted after `ttl`, which is at least one second. It never expires
-    /// early. Time during which the store is stopped does not count; see [`crate::Expiry::At`].
+    /// Sets a key that is deleted after `ttl`, which is at least one second. Time during which the
+    /// store is stopped counts too.
     pub async fn put_with_ttl(
         &self,
         key: impl AsRef<[u8]>,

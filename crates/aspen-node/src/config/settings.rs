@@ -142,7 +142,7 @@ macro_rules! settings {
             $open:ident: $open_type:ty = $open_default:expr, $open_kind:ident;)+
         }
     ) => {
-        /// The settings of version 0.1.1. This struct is frozen; [`NodeOptions`] has all settings.
+        /// The basic settings. [`NodeOptions`] has all settings.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(deny_unknown_fields, default)]
         pub struct Config {
@@ -155,7 +155,7 @@ macro_rules! settings {
             }
         }
 
-        /// The settings that were added after [`Config`] was frozen.
+        /// The settings that are not in [`Config`].
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(deny_unknown_fields, default)]
         pub(crate) struct OpenSettings {

@@ -150,7 +150,7 @@ async fn process_backups_of_da86474_restore_both_keyspaces() {
         let (target, [endpoint]) = cluster("").await;
         let (ticket, path) = (&target.ticket(), dir.path().join(backup));
         output(aspen(ticket, "backup inspect").arg(&path)).unwrap();
-        output(aspen(ticket, "restore").arg(&path)).unwrap();
+        output(aspen(ticket, "restore --allow-unprotected-etcd").arg(&path)).unwrap();
         has_archived_data(ticket, &endpoint.grpc().await, LEASE_OF_DA86474, is_continuous).await;
         assert_eq!(run(ticket, "kv get after-base").is_ok(), is_continuous);
     }

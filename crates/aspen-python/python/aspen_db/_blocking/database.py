@@ -105,8 +105,8 @@ class Database:
     ) -> None:
         """Set the value of a key, and set or remove its TTL.
 
-        `ttl` is at least one second, and counts only while the store runs. `expires_at` follows
-        the wall clock, so use it for logins. `keep_ttl` leaves the key's expiry as it is.
+        `ttl` is at least one second, and also counts while the store is stopped. `expires_at` is
+        the time at which the key expires. `keep_ttl` leaves the key's expiry as it is.
         """
         warn_if_in_transaction("tx.put")
         self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl)).wait()

@@ -1,6 +1,6 @@
 //! The open set of log commands: their declarations and their effects.
 //!
-//! [`aspen_core::Command`] is frozen, so every newer command is a variant of [`ExtendedCommand`].
+//! Every command that is not an [`aspen_core::Command`] is a variant of [`ExtendedCommand`].
 //! It responds with an existing [`Reply`], which sessions store for retries like any other.
 
 use aspen_core::capability::{Capabilities, Capability};
