@@ -111,7 +111,7 @@ async fn a_value_that_changes_meanwhile_is_looked_at_again() {
 #[tokio::test]
 async fn a_range_with_a_table_is_not_deleted() {
     let store = MemoryStore::new();
-    assert_eq!(txn(&store, "put table/orders/& 1").await.2, 0);
-    let (_, message, code) = txn(&store, "del --prefix t").await;
+    assert_eq!(txn(&store, "\nput table/orders/& 1").await.2, 0);
+    let (_, message, code) = txn(&store, "\ndel --prefix t").await;
     assert!(code == 2 && message.contains("belongs to a table"), "{message}");
 }

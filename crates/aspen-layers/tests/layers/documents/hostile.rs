@@ -76,11 +76,14 @@ proptest! {
             tx.set(key, StoredValue::new(stored).unwrap()).unwrap();
             tx.commit().await.unwrap();
             let opened = Collection::open(&database, &Subspace::new("c/")).await;
-            let told = matches!(
-                opened,
-                Err(DocumentError::Corrupt { .. } | DocumentError::InvalidSchema { .. })
-            );
-            assert!(told, "{opened:?}");
+            if json && format == 1 {
+                // Only the schema is invalid, which fails writes alone.
+                let (documents, tx) = (opened.unwrap(), database.begin());
+                let written = documents.insert(&tx, &id("a"), &json!({})).await;
+                assert!(matches!(written, Err(DocumentError::InvalidSchema { .. })), "{written:?}");
+            } else {
+                assert!(matches!(opened, Err(DocumentError::Corrupt { .. })), "{opened:?}");
+            }
         });
     }
 }

@@ -107,7 +107,7 @@ fn preparation_bytes(schema: &Value) -> u64 {
 
 /// A subschema in one dynamic scope.
 #[derive(Default)]
-struct Node {
+struct Subschema {
     in_place: Vec<usize>,
     keywords: u64,
     pointer_bytes: u64,
@@ -127,7 +127,7 @@ struct Place<'r> {
 struct Walk<'r> {
     graph: Graph,
     dialect: Dialect,
-    nodes: Vec<Node>,
+    nodes: Vec<Subschema>,
     /// The nodes that apply to a part of a value.
     parts: BTreeSet<usize>,
     /// The targets of references. The compiler makes one copy for each dynamic scope.
@@ -173,7 +173,7 @@ impl<'r> Walk<'r> {
         self.charge(SUBSCHEMA_BYTES + place.pointer_bytes)?;
         self.graph.subschemas.insert(place.schema);
         let node = self.nodes.len();
-        self.nodes.push(Node { pointer_bytes: place.pointer_bytes, ..Node::default() });
+        self.nodes.push(Subschema { pointer_bytes: place.pointer_bytes, ..Subschema::default() });
         let is_old = matches!(place.draft, Draft::Draft4 | Draft::Draft6 | Draft::Draft7);
         let has_only_reference = is_old && place.schema.get("$ref").is_some();
         for (keyword, value) in place.schema.as_object().into_iter().flatten() {
@@ -262,7 +262,7 @@ impl<'r> Walk<'r> {
         route: &mut Vec<usize>,
         path_bytes: u64,
     ) -> Result<Expansion, InvalidSchema> {
-        let Node { keywords, pointer_bytes, tracks_evaluation, .. } = self.nodes[node];
+        let Subschema { keywords, pointer_bytes, tracks_evaluation, .. } = self.nodes[node];
         let visits = route.iter().filter(|earlier| **earlier == node).count();
         if visits > 0 {
             self.check_cycle(route)?;

@@ -26,7 +26,7 @@ fn refusal(dialect: Dialect, schema: &Value) -> String {
     Schema::compile(schema, dialect).unwrap_err().problem
 }
 
-/// A schema that begins at the first of `count` definitions, each made with a reference to the next.
+/// A schema of `count` definitions, each made from a reference to the next.
 fn chain(count: usize, link: impl Fn(Value) -> Value) -> Value {
     let reference = |number: usize| json!({"$ref": format!("#/$defs/{number}")});
     let mut all: Map<_, _> =
