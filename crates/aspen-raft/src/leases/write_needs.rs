@@ -1,4 +1,4 @@
-//! What a leader must do about keys' TTLs around a write.
+//! The steps around a write that keep keys' TTLs exact.
 
 use aspen_core::runtime::{self, BootInstant};
 use aspen_core::{Command, LoadStep, Operation, ReadError, Transaction, WriteError, WriteFailure};
