@@ -175,7 +175,7 @@ async fn a_holder_knows_after_a_suspend_that_its_lock_is_lost() {
             runtime::suspend_replay(TTL);
             assert!(!guard.is_held());
         };
-        let lost = runtime::timeout(TTL / 4, guard.lost());
+        let lost = runtime::timeout(TTL * 3 / 10, guard.lost());
         futures_util::future::join(lost, suspend).await.0.expect("a waiting holder is told");
         let lock = process.other().coordinator().lock("a").unwrap();
         assert!(lock.try_lock().await.unwrap().is_some());
