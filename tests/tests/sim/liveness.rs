@@ -25,7 +25,7 @@ fn slow_filling_hung_and_slow_disks_and_a_pause_hold_up_nobody() {
 }
 
 #[test]
-fn merges_make_room_on_a_full_disk_and_never_fill_it() {
+fn slow_merges_make_room_on_a_full_disk_and_never_fill_it() {
     passes("liveness", [21]);
 }
 

@@ -151,10 +151,13 @@ pub(super) async fn fill_with_runs(cluster: &SimCluster) -> Result<(), Violation
     set_volumes(cluster, Some(RUNS_VOLUME_BYTES));
     sleep(Duration::from_secs(1)).await;
     let (client, check) = (&cluster.client(PROBE_CLIENT), (cluster, CAN_BE_LEFT));
-    let touch = |number| Operation::put(anchor(number), Value::default());
+    let value_of = |bytes| Value::new(vec![7_u8; bytes]).expect("it is within the limit");
+    let touch = |number| Operation::put(anchor(number), value_of(1));
     eventually(check, "a put", || write_all(client, (0..ANCHORS).map(touch))).await?;
     sleep(QUIET).await;
-    let value = &Value::new(vec![7_u8; 820]).expect("it is within the limit");
+    // History would copy the anchors' values from the cache.
+    restart_all(cluster);
+    let value = &value_of(820);
     let put_batch = |batch| {
         let puts = scattered(batch).map(|key| Operation::put(key, value.clone()));
         write_all(client, puts.chain([touch(batch)]))
