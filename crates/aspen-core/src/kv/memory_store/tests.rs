@@ -133,7 +133,10 @@ fn attached(name: &str, lease: LeaseId) -> WriteCommand {
 
 /// Lets time pass for every lease.
 fn pass(store: &MemoryStore, time: Duration) {
-    store.contents.lock().clock.deadlines.values_mut().for_each(|deadline| *deadline -= time);
+    let now = crate::runtime::BootInstant::now();
+    for deadline in store.contents.lock().clock.deadlines.values_mut() {
+        *deadline = now + deadline.saturating_duration_since(now).saturating_sub(time);
+    }
 }
 
 #[tokio::test(start_paused = true)]
