@@ -34,6 +34,13 @@ impl Namespace {
         [&self.0, rest.as_ref()].concat().into()
     }
 
+    /// Returns whether it lies within a layer's prefix in an outer namespace, as `app/table/` does.
+    pub(crate) fn is_inside_layer(&self) -> bool {
+        let is_start = |at: &usize| *at == 0 || !self.0[at - 1].is_ascii_alphanumeric();
+        let mut parts = (0..self.0.len()).filter(is_start).map(|at| &self.0[at..]);
+        parts.any(|part| LAYER_PREFIXES.iter().any(|layer| part.starts_with(layer.as_bytes())))
+    }
+
     /// Returns whether a key or prefix certainly lies within this namespace, or one nested in it.
     /// Nesting needs a separator: `app-10` is a neighbor of `app-1`.
     pub fn contains(&self, key: &[u8]) -> bool {

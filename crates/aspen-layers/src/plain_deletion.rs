@@ -141,7 +141,7 @@ async fn check_range(
     namespace: &Namespace,
     range: &KeyRange,
 ) -> Result<(), ReadError> {
-    let is_own = *range == KeyRange::prefix(namespace.join(""));
+    let is_own = *range == KeyRange::prefix(namespace.join("")) && !namespace.is_inside_layer();
     if range.is_empty() || is_own && namespace.contains(&range.start) {
         return Ok(());
     }
@@ -225,10 +225,11 @@ async fn first_keys(
 
 fn refusal(key: &Key, layer: &str, namespace: &Namespace, is_own: bool) -> InvalidRequest {
     let own = namespace.join("");
+    let one_by_one = "so clear its tables and drop its collections one by one";
     let advice = if is_own {
-        "this namespace does not end with a separator, so clear its tables and drop its \
-         collections one by one"
-            .to_owned()
+        format!("this namespace does not end with a separator, {one_by_one}")
+    } else if namespace.is_inside_layer() {
+        format!("this namespace lies within a layer's prefix, {one_by_one}")
     } else if own.is_empty() {
         "use a narrower range or that layer's own call, or clear a whole namespace by deleting its \
          prefix in that namespace"

@@ -50,6 +50,7 @@ async fn a_prefix_deletes_plain_keys_and_leaves_the_layers() -> Result<()> {
         for prefix in ["table/", "table/or", "coordination/queue/", "timeseries/"] {
             assert_refused(&db, key(prefix), "belongs to").await;
         }
+        assert_refused(&root.namespace(key("table/"))?, key("table/"), "within a layer").await;
         assert_refused(&db, "", "an empty prefix").await;
         db.put(key("table/reserved"), "").await?;
         assert_refused(&db, key("t"), "table/reserved").await;

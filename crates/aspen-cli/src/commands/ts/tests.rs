@@ -281,6 +281,7 @@ async fn a_drop_takes_only_the_series_that_were_meant() {
         ("site=a,b", "both a list and a value"),
         ("sight!=c", "excludes no series"),
         ("site!=C", "excludes no series"),
+        ("site!=a,C", "excludes no series"),
         ("!sight", "excludes no series"),
     ] {
         let (message, _) = failure(&store, &format!("ts drop m rain --where {condition}")).await;

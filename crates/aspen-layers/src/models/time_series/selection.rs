@@ -135,24 +135,24 @@ impl SeriesRegistry {
         })
     }
 
-    /// Refuses a negation that excludes no series of the metric, as a misspelt one does.
+    /// Refuses a negated tag or value that excludes no series of the metric, as a misspelt one does.
     #[boxed]
     pub(crate) async fn check_negations(&self, selector: &Selector) -> Result<(), TimeSeriesError> {
         let metric = &selector.metric;
-        'matchers: for matcher in &selector.matchers {
+        for matcher in &selector.matchers {
             let Matcher::Not(excluded) = matcher else { continue };
             let (Matcher::In { tag, .. } | Matcher::Exists { tag }) = &**excluded else { continue };
             let snapshot = self.database.snapshot_of(&self.keys.all()).await?;
             for range in self.index_ranges(metric, excluded)?.into_iter().flatten() {
-                if snapshot.stream(RangeQuery::new(range).limit(1)).try_next().await?.is_some() {
-                    continue 'matchers;
+                if snapshot.stream(RangeQuery::new(range).limit(1)).try_next().await?.is_none() {
+                    let problem = format!(
+                        "the negated condition on tag {tag:?}, or one of its values, excludes no \
+                         series of metric {metric:?}, so nothing was dropped; check its spelling, \
+                         or leave it out"
+                    );
+                    return Err(InvalidRequest::new(problem).into());
                 }
             }
-            let problem = format!(
-                "the negated condition on tag {tag:?} excludes no series of metric {metric:?}, so \
-                 nothing was dropped; check its spelling, or leave it out"
-            );
-            return Err(InvalidRequest::new(problem).into());
         }
         Ok(())
     }
