@@ -306,38 +306,45 @@ async fn remaining_ms(cluster: &Cluster, lease: LeaseId) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_clean_restart_keeps_the_served_time_while_the_wall_clock_stands_still() {
-    let mut cluster = Cluster::new(1, options()).await;
-    let lease = start_countdown(&cluster).await;
-    for served_ms in [300, 5_000, 300] {
-        runtime::sleep(Duration::from_millis(served_ms)).await;
-        let before = remaining_ms(&cluster, lease).await;
-        cluster.stop(1).await;
-        runtime::sleep(Duration::from_secs(100)).await;
-        cluster.start(1).await;
-        let after = remaining_ms(&cluster, lease).await;
-        assert!((before - 100..=before + 2).contains(&after), "{before}, then {after}");
-    }
+async fn a_clean_restart_counts_the_served_time_and_the_stop() {
+    runtime::replay(1, async {
+        let mut cluster = Cluster::new(1, options()).await;
+        let lease = start_countdown(&cluster).await;
+        for served_ms in [300, 5_000, 300] {
+            runtime::sleep(Duration::from_millis(served_ms)).await;
+            let (before, stopped) = (remaining_ms(&cluster, lease).await, runtime::now());
+            cluster.stop(1).await;
+            runtime::sleep(Duration::from_secs(10)).await;
+            cluster.start(1).await;
+            let after = remaining_ms(&cluster, lease).await;
+            let expected = before - runtime::elapsed(stopped).as_millis() as u64;
+            assert!(after.abs_diff(expected) <= 5, "{after} instead of {expected}");
+        }
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_leader_continues_a_ttl_and_honors_its_renewal() {
-    let cluster = Cluster::new(3, options()).await;
-    let lease = start_countdown(&cluster).await;
-    runtime::sleep(Duration::from_secs(20)).await;
-    let (load, group) = (LoadId::of_resize(1), cluster.group(cluster.leader().await));
-    for step in [LoadStep::Close { load }, LoadStep::End { load: Some(load) }] {
-        propose(&group, command(Command::Load(step))).await.unwrap();
-    }
-    cluster.send_leadership(cluster.follower().await).await;
-    assert!((39_000..42_100).contains(&remaining_ms(&cluster, lease).await));
-    let renewed = runtime::now();
-    keep_alive(&cluster.group(cluster.leader().await), lease).await.unwrap();
-    cluster.send_leadership(cluster.follower().await).await;
-    assert!(
-        runtime::now() + Duration::from_millis(remaining_ms(&cluster, lease).await + 100)
-            >= renewed + Duration::from_secs(60)
-    );
+    runtime::replay(1, async {
+        let cluster = Cluster::new(3, options()).await;
+        let lease = start_countdown(&cluster).await;
+        runtime::sleep(Duration::from_secs(20)).await;
+        let (load, group) = (LoadId::of_resize(1), cluster.group(cluster.leader().await));
+        for step in [LoadStep::Close { load }, LoadStep::End { load: Some(load) }] {
+            propose(&group, command(Command::Load(step))).await.unwrap();
+        }
+        cluster.send_leadership(cluster.follower().await).await;
+        assert!((39_000..42_100).contains(&remaining_ms(&cluster, lease).await));
+        let renewed = runtime::now();
+        keep_alive(&cluster.group(cluster.leader().await), lease).await.unwrap();
+        cluster.send_leadership(cluster.follower().await).await;
+        assert!(
+            runtime::now() + Duration::from_millis(remaining_ms(&cluster, lease).await + 100)
+                >= renewed + Duration::from_secs(60)
+        );
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
