@@ -118,6 +118,9 @@ const DIGEST_KIND: u8 = 10;
 /// The kind of those that ask how a node is. The answer promises nothing about durability.
 const SURVEY_KIND: u8 = 15;
 
+/// The question for a node's wall clock. Its answer says nothing about the log.
+const TIME_KIND: u8 = 17;
+
 /// What a node answers to a peer, with the oracle looking on.
 async fn observed(
     handlers: &Handlers,
@@ -127,12 +130,12 @@ async fn observed(
 ) -> PeerAnswer {
     let replica = Replica { node, group: request.group };
     let begun = handlers.oracle.appends_begun(replica);
-    let (is_digest, is_survey) =
-        (kind_of(&request) == DIGEST_KIND, kind_of(&request) == SURVEY_KIND);
+    let is_digest = kind_of(&request) == DIGEST_KIND;
+    let bypasses_log = matches!(kind_of(&request), SURVEY_KIND | TIME_KIND);
     let answer = handlers.peers.handle(from, request).await?;
     // The node answers this for a quarantined replica, whose last appends may never complete. It
     // only says that the replica is damaged.
-    if !(is_survey || is_digest && handlers.oracle.is_quarantined(replica)) {
+    if !(bypasses_log || is_digest && handlers.oracle.is_quarantined(replica)) {
         handlers.oracle.answers(replica, begun);
     }
     Ok(answer)
