@@ -255,7 +255,7 @@ async fn process_failing_flushes_are_reported_and_a_quota_is_a_full_disk() {
         );
         let doctor = aspen(&cluster.ticket(), "doctor").output().unwrap();
         assert!(!doctor.status.success());
-        with("flush_failing", String::from_utf8(doctor.stdout).unwrap()).unwrap();
+        with("cannot be flushed", String::from_utf8(doctor.stdout).unwrap()).unwrap();
         put_until(&client, |put| is_refused(put) == (error == rustix::io::Errno::DQUOT)).await;
 
         std::fs::remove_file(&error_file).unwrap();
