@@ -135,7 +135,7 @@ impl SeriesRegistry {
         })
     }
 
-    /// Refuses a negated tag or value that excludes no series of the metric, as a misspelt one does.
+    /// Refuses a negated tag or value that excludes no series, as a misspelt one does.
     #[boxed]
     pub(crate) async fn check_negations(&self, selector: &Selector) -> Result<(), TimeSeriesError> {
         let metric = &selector.metric;

@@ -1,4 +1,4 @@
-//! What remains of a segment whose merge stops at a key, for lack of room.
+//! The rest of a segment whose merge stops at a key, for lack of room.
 //!
 //! The remaining keys form a segment that starts there. Each run loses its partitions up to the one
 //! that the key falls into. The records of those that still count move to a new run on top.

@@ -44,8 +44,8 @@ pub(super) fn decode(record: Record<'_>, value: ValuePlace) -> Result<StoredVers
     Ok(StoredVersion { mod_revision, create_revision, version, lease, content })
 }
 
-/// Returns the revision that created a record's key, if the key is known not to have existed before.
-/// Otherwise returns 0.
+/// Returns the revision that created a record's key, if the key is known not to have existed
+/// before. Otherwise returns 0.
 pub(super) fn absent_before(record: Record<'_>) -> u64 {
     let mut rest = Decoder(record.attributes.unwrap_or_default());
     let is_first = rest.varint().is_ok_and(|flags| flags & IS_FIRST != 0);
