@@ -110,7 +110,9 @@ async fn tickets(db: &Aspen, count: i64) -> Collection {
 /// A damaged document fails every query that reads it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_short_answer_reads_few_documents() {
-    let db = open(2).await;
+    // A join scans the table once it has used a quarter of its time.
+    let time = std::time::Duration::from_secs(30);
+    let db = open(2).await.with_timeouts(time, time).unwrap();
     let stored = tickets(&db, 9_000).await;
     let subspace = stored.subspace().all();
     let mut keys = db.database().snapshot().await.unwrap().stream(subspace);
