@@ -58,8 +58,9 @@ pub struct Measurement(i64);
 /// What a state claims space for.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {
-    /// Work that returns its space when it is done. It may use the reserve in small steps.
-    Freeing,
+    /// Work that returns its space when it is done. It may use a quarter of the reserve at a time,
+    /// or as much as it needs to make progress.
+    Freeing { needed_bytes: u64 },
     /// Copies of old values, which stay until history is removed.
     History,
     /// A merge whose input stays until history is removed. It must not make the disk full.
@@ -142,7 +143,10 @@ impl DiskAccount {
             known => known,
         };
         match purpose {
-            Purpose::Freeing => ((room - reserve) / 2).max((room / 2).min(reserve / 4)),
+            Purpose::Freeing { needed_bytes } => {
+                let step = (reserve / 4).max(signed(needed_bytes));
+                ((room - reserve) / 2).max(step.min(room / 2))
+            }
             Purpose::History => (room - reserve / FLOOR_SHARE) / 4,
             Purpose::KeptMerge => (room - 2 * reserve) / 2,
         }
@@ -158,6 +162,7 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
+    const FREEING: Purpose = Purpose::Freeing { needed_bytes: 0 };
 
     fn account(free_mib: u64) -> Arc<DiskAccount> {
         let account = Arc::new(DiskAccount::default());
@@ -168,7 +173,7 @@ mod tests {
     #[test]
     fn claims_of_many_states_share_the_room_with_each_other_and_with_writes() {
         let account = account(150);
-        let claim = || account.claim(Purpose::Freeing, MIB..=u64::MAX, || 150 * MIB);
+        let claim = || account.claim(FREEING, MIB..=u64::MAX, || 150 * MIB);
         let claims: Vec<_> = std::iter::from_fn(claim).collect();
         assert!(claims.len() > 4 && claims.iter().map(DiskCharge::bytes).sum::<u64>() < 150 * MIB);
         assert!(account.try_charge(MIB, account.reserve()).is_none());
@@ -180,7 +185,7 @@ mod tests {
     #[test]
     fn only_work_that_returns_its_space_may_take_the_last_of_it() {
         let may = |purpose, free| account(free).claim(purpose, MIB..=MIB, || free * MIB).is_some();
-        assert!(may(Purpose::Freeing, 8));
+        assert!(may(FREEING, 8));
         assert!(!may(Purpose::History, 8) && may(Purpose::History, 128));
         assert!(!may(Purpose::KeptMerge, 200) && may(Purpose::KeptMerge, 300));
     }

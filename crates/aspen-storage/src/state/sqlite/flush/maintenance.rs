@@ -103,7 +103,7 @@ impl<'a> Maintenance<'a> {
         if !is_vacuum_due(self.writer, self.core.space.unused_bytes_max())? {
             return Ok(false);
         }
-        let charge = self.core.claim(Purpose::Freeing, 0..=VACUUM_CHUNK_BYTES);
+        let charge = self.core.claim(Purpose::Freeing { needed_bytes: 0 }, 0..=VACUUM_CHUNK_BYTES);
         let freed = vacuum_chunk(self.writer, charge.as_ref().map_or(0, DiskCharge::bytes))?;
         self.core.sample_space();
         Ok(freed > 0)

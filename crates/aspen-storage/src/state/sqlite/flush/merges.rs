@@ -45,6 +45,8 @@ impl Maintenance<'_> {
             }
             result => result?,
         }
+        let backlog = Merge::total_bytes(&self.due_merges(runs, Urgency::Due, expired)?);
+        self.core.throttle.lock().delays.merge_backlog_bytes = backlog;
         Ok(has_more || !self.due_merges(runs, Urgency::Idle, expired)?.is_empty())
     }
 
@@ -56,12 +58,7 @@ impl Maintenance<'_> {
         expired: ExpiredThrough,
     ) -> Result<(), StateError> {
         let mut bytes = 0;
-        loop {
-            let backlog = Merge::total_bytes(&self.due_merges(runs, Urgency::Due, expired)?);
-            self.core.throttle.lock().delays.merge_backlog_bytes = backlog;
-            if !self.has_room()? {
-                return Ok(());
-            }
+        while self.has_room()? {
             let is_awaited = || traffic == Traffic::Closing || self.core.has_flush_jobs();
             let urgency = match traffic {
                 _ if bytes >= STEP_BYTES || (bytes > 0 && is_awaited()) => Urgency::Overdue,
@@ -69,9 +66,10 @@ impl Maintenance<'_> {
                 Traffic::Busy | Traffic::Closing => Urgency::Due,
             };
             let due = self.due_merges(runs, urgency, expired)?;
-            let Some(merged) = self.merge_first(runs, &due)? else { return Ok(()) };
+            let Some(merged) = self.merge_first(runs, &due)? else { break };
             bytes += merged.input_bytes();
         }
+        Ok(())
     }
 
     fn due_merges(
@@ -94,8 +92,10 @@ impl Maintenance<'_> {
             // The output is written to the write-ahead log, and then to the database. Deleting the
             // input changes the pages that point to it.
             let overhead = merge.input_bytes() / 64 + STEP_BYTES_MIN;
-            let [least, most] = merge.room_bytes().map(|output| overhead + 2 * output);
-            let purpose = if merge.is_kept { Purpose::KeptMerge } else { Purpose::Freeing };
+            let on_disk = |output| overhead + 2 * output;
+            let [least, most] = merge.room_bytes().map(on_disk);
+            let freeing = Purpose::Freeing { needed_bytes: on_disk(2 * merge.cut_bytes()) };
+            let purpose = if merge.is_kept { Purpose::KeptMerge } else { freeing };
             let wanted = least..=most.min(bytes_max.load(Relaxed)).max(least);
             let Some(charge) = self.core.claim(purpose, wanted) else { continue };
             let merged = self.merge(runs, merge, (charge.bytes() - overhead) / 2);

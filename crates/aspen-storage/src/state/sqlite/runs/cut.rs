@@ -1,44 +1,47 @@
 //! The rest of a segment whose merge stops at a key, for lack of room.
 //!
-//! The remaining keys form a segment that starts there. Each run loses its partitions up to the one
-//! that the key falls into. The records of those that still count move to a new run on top.
+//! The remaining keys form a segment that starts there. Each run loses the partitions that have
+//! smaller keys. The records of those that still count move to a new run on top.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use rusqlite::Result;
 
+use super::block::DecodedHead;
 use super::cursor::MergingCursor;
 use super::manifest::{Run, RunSize};
 use super::reader::RunReader;
 use super::run_writer::RunWriter;
 
 pub(super) struct Cut<'a> {
-    runs: &'a [Arc<Run>],
+    pub(super) runs: &'a [Arc<Run>],
     /// The first key that was not merged.
-    start: Bytes,
-    /// The partitions that each run loses.
-    fronts: Vec<Arc<Run>>,
+    pub(super) start: Bytes,
 }
 
-impl<'a> Cut<'a> {
-    pub(super) fn before(runs: &'a [Arc<Run>], start: &[u8]) -> Self {
-        let front = |run: &Arc<Run>| {
-            let partitions = run.partitions[..=run.partition_of(start)].to_vec();
-            Arc::new(Run::new(run.segment.clone(), partitions, RunSize::default()))
-        };
-        Self {
-            runs,
-            start: Bytes::copy_from_slice(start),
-            fronts: runs.iter().map(front).collect(),
-        }
-    }
-
-    /// Returns the runs of the remaining segment, oldest first; `None` if the new one would take
-    /// more than `room_bytes`.
+impl Cut<'_> {
+    /// Returns the runs of the remaining segment, oldest first; `None` if the cut changes nothing,
+    /// or if the new run would take more than `room_bytes`.
     pub(super) fn rest(&self, reader: &RunReader<'_>, room_bytes: u64) -> Result<Option<Vec<Run>>> {
+        let (mut fronts, mut rest) = (Vec::new(), Vec::new());
+        for run in self.runs {
+            let (lost, left) = run.partitions.split_at(self.lost_partitions(reader, run)?);
+            let mut size = run.size;
+            if !lost.is_empty() {
+                let front = Run::new(run.segment.clone(), lost.to_vec(), RunSize::default());
+                let front = fronts.push_mut(Arc::new(front));
+                size = if left.is_empty() { size } else { size_without(reader, size, front)? };
+            }
+            if !left.is_empty() {
+                rest.push(Run::new(self.start.clone(), left.to_vec(), size));
+            }
+        }
+        if fronts.is_empty() {
+            return Ok(None);
+        }
         let mut moved = RunWriter::new(reader, self.start.clone())?;
-        let mut input = MergingCursor::from_key(reader, &self.fronts, self.start.clone())?;
+        let mut input = MergingCursor::from_key(reader, &fronts, self.start.clone())?;
         while let Some(at) = input.current() {
             let newest = reader.get(at.record().key, |found| Ok(found.value.block()))?;
             if newest == Some(at.place().block()) {
@@ -49,16 +52,15 @@ impl<'a> Cut<'a> {
             }
             input.advance(reader)?;
         }
-        let mut rest = Vec::new();
-        for (run, front) in self.runs.iter().zip(&self.fronts) {
-            let partitions = run.partitions[front.partitions.len()..].to_vec();
-            if !partitions.is_empty() {
-                let size = size_without(reader, run.size, front)?;
-                rest.push(Run::new(self.start.clone(), partitions, size));
-            }
-        }
         rest.extend(moved.finish()?);
         Ok(Some(rest))
+    }
+
+    fn lost_partitions(&self, reader: &RunReader<'_>, run: &Run) -> Result<usize> {
+        let place = run.partition_of(&self.start);
+        let (block, mut head) = (run.partitions[place].first_block, DecodedHead::default());
+        head.decode(block, &reader.head(block)?)?;
+        Ok(place + usize::from(head.key(0) < &self.start[..]))
     }
 }
 

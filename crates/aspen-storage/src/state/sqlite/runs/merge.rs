@@ -24,16 +24,20 @@ impl Merge {
     ///
     /// `reader` must be of a write transaction that sees the runs which the merge was chosen from.
     pub(crate) fn run(&self, reader: &RunReader<'_>, room_bytes: u64) -> Result<bool> {
+        self.within(room_bytes).write(reader, room_bytes)
+    }
+
+    fn write(&self, reader: &RunReader<'_>, room_bytes: u64) -> Result<bool> {
         let mut input = MergingCursor::from_key(reader, &self.runs, Bytes::new())?;
-        // A cut needs room too.
-        let mut left = if self.may_be_cut() { room_bytes / 2 } else { room_bytes };
+        let for_cut = self.cut_bytes().clamp(room_bytes / 2, room_bytes - room_bytes / 8);
+        let mut left = if self.may_be_cut() { room_bytes - for_cut } else { room_bytes };
         let mut added = Vec::new();
         for last_key in self.split_keys().into_iter().map(Some).chain([None]) {
             added.extend(self.write_run(reader, &mut input, last_key, &mut left)?);
         }
         if let Some(at) = input.current() {
-            let cut = Cut::before(&self.runs, at.record().key);
-            let rest = if self.may_be_cut() { cut.rest(reader, room_bytes / 2)? } else { None };
+            let cut = Cut { runs: &self.runs, start: Bytes::copy_from_slice(at.record().key) };
+            let rest = if self.may_be_cut() { cut.rest(reader, for_cut)? } else { None };
             let Some(rest) = rest else { return Ok(false) };
             added.extend(rest);
         }

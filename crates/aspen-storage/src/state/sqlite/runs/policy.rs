@@ -87,10 +87,32 @@ impl Merge {
 
     /// Returns the least room that is worth an attempt, and the most that the merge has a use for.
     pub(crate) fn room_bytes(&self) -> [u64; 2] {
-        let blocks = 2 * space_bytes(BLOCK_BYTES as u64);
-        let input = self.runs.iter().map(|run| run.space_bytes()).sum::<u64>() + blocks;
-        [if self.may_be_cut() { 0 } else { input }, 2 * input]
+        let least = match self.kind {
+            _ if self.may_be_cut() => 0,
+            MergeKind::Newest => output_bytes(&self.runs[self.runs.len() - 2..]),
+            _ => output_bytes(&self.runs),
+        };
+        [least, 2 * output_bytes(&self.runs)]
     }
+
+    /// Returns about how much room a [cut](super::cut) takes at most: a partition of each run.
+    pub(crate) fn cut_bytes(&self) -> u64 {
+        let partitions =
+            self.runs.iter().map(|run| run.space_bytes() / run.partitions.len() as u64);
+        if self.may_be_cut() { partitions.sum() } else { 0 }
+    }
+
+    /// Leaves older runs out of a merge of the newest ones until it fits. Otherwise a full disk
+    /// would collect more runs than a cut has room for.
+    pub(super) fn within(&self, room_bytes: u64) -> Self {
+        let spare = if self.kind == MergeKind::Newest { self.runs.len() - 2 } else { 0 };
+        let fits = |first: &usize| output_bytes(&self.runs[*first..]) <= room_bytes;
+        Self { runs: self.runs[(0..spare).find(fits).unwrap_or(spare)..].to_vec(), ..*self }
+    }
+}
+
+fn output_bytes(runs: &[Arc<Run>]) -> u64 {
+    runs.iter().map(|run| run.space_bytes()).sum::<u64>() + 2 * space_bytes(BLOCK_BYTES as u64)
 }
 
 impl RunReader<'_> {

@@ -265,6 +265,21 @@ fn a_merge_that_does_not_fit_proceeds_in_parts() {
 }
 
 #[test]
+fn deletes_return_their_space_however_many_runs_a_full_disk_has_collected() {
+    let (mut store, room_bytes) = (Store::new(), 40_000);
+    let batch = |batch: u32| (0..60).map(move |number| numbered(number * 100 + batch));
+    store.commit([0, 10_000].map(numbered), false);
+    (1..100).for_each(|number| store.commit(batch(number), false));
+    let before = store.stored_bytes();
+    store.commit((1..100).step_by(2).flat_map(batch).map(|(key, _)| (key, None)), false);
+    store.commit([numbered(1)], false);
+    store.expired = store.sequence;
+    store.maintain_within(Urgency::Idle, room_bytes);
+    assert!(store.stored_bytes() < before * 3 / 5, "{} of {before}", store.stored_bytes());
+    store.check_scan(&KeyRange::all(), ScanOrder::Forward);
+}
+
+#[test]
 fn on_a_full_disk_deletions_are_merged_once_that_frees_space() {
     let mut store = Store::new();
     store.commit((0..20).map(numbered), false);
