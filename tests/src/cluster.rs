@@ -193,7 +193,16 @@ impl ProcessCluster {
         self.upgrade_with(id, &[]).await;
     }
 
-    /// The same, with more flags from now on.
+    /// Kills all nodes, and starts them with the program under test.
+    pub fn upgrade_all(&mut self) {
+        self.ids().into_iter().for_each(|id| self.kill(id));
+        for id in self.ids() {
+            self.node(id).program = None;
+            self.restart(id);
+        }
+    }
+
+    /// Like [`Self::upgrade`], with more flags from now on.
     pub async fn upgrade_with(&mut self, id: u64, flags: &[&str]) {
         self.terminate(id).await;
         self.node(id).program = None;

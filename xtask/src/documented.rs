@@ -15,7 +15,10 @@ use crate::releases::{LAST_RELEASE, require_history};
 
 /// The programs that are broken on purpose: the place that the check prints, and what users gain.
 /// Each needs an upgrade step in the changelog. A new release starts with an empty list.
-const DELIBERATE_BREAKS: &[(&str, &str)] = &[];
+const DELIBERATE_BREAKS: &[(&str, &str)] = &[(
+    "crates/aspen-storage/examples/state_speed.rs",
+    "`StateFormat::Checksummed` is gone, so every state gets the fastest format",
+)];
 
 pub(crate) const DOCUMENTED: Check = Check {
     id: "documented",

@@ -149,10 +149,6 @@ impl ClusterSample {
         groups.collect::<BTreeSet<_>>().into_iter()
     }
 
-    pub(crate) fn replicas_without_checksums(&self) -> usize {
-        self.integrity.iter().map(|it| it.without_checksums.len()).sum()
-    }
-
     /// Returns the age of the backup job's latest restore point.
     pub(crate) fn backup_age_ms(&self) -> Option<u64> {
         Some(runtime::unix_time_ms().saturating_sub(self.backup.as_ref()?.restorable_ms?))

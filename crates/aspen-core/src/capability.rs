@@ -69,6 +69,11 @@ impl Capabilities {
         Capability::ALL.iter().map(|capability| capability.0).collect()
     }
 
+    /// Returns the capabilities of earlier releases, which this one always uses.
+    pub fn baseline() -> Self {
+        Self::supported().without(&Self::from_iter([Capability::RELEASE_0_2_0.0]))
+    }
+
     /// Returns whether the set contains `capability`.
     pub fn contains(&self, capability: Capability) -> bool {
         self.0.contains(capability.0)

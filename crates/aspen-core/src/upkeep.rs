@@ -84,6 +84,11 @@ impl UpkeepRecord {
         self.verified_before_ms
     }
 
+    /// Tells later processes that a comparison is due.
+    pub fn forget_verified(&self) {
+        self.stored.lock().verified_ms = 0;
+    }
+
     /// Tells later processes that the replica is being compared now.
     pub fn note_verified(&self) {
         self.stored.lock().verified_ms = runtime::unix_time_ms();

@@ -87,10 +87,8 @@ impl Core {
     pub(crate) fn ailments(&self) -> Vec<Ailment> {
         let problem = self.gateway.certificate_problem.lock().clone();
         let certificate = problem.map(|detail| Ailment::new(Ailment::CERTIFICATE, false, detail));
-        let obstacle = self.integrity.migration_obstacle.lock().clone();
-        let migration = obstacle.map(|it| Ailment::new(Ailment::MIGRATION_BLOCKED, false, it));
         let filling = crate::counters::table_fill::ailment(self);
-        let others = [self.flush_ailment(), certificate, migration, filling, copies::ailment(self)];
+        let others = [self.flush_ailment(), certificate, filling, copies::ailment(self)];
         self.host.ailments().into_iter().chain(others.into_iter().flatten()).collect()
     }
 

@@ -1,9 +1,9 @@
 //! Data directory of a node: its owner, its lock and the places of its files.
 
 mod atomic_file;
+mod baseline;
 mod error;
 mod identity;
-mod last_run;
 mod lock;
 mod privacy;
 mod removed_groups;
@@ -42,8 +42,6 @@ pub(crate) struct DataDir {
     /// Check it before changing a file, because the path may name another directory by now.
     pub(crate) opened: OpenedPath,
     identity: Identity,
-    /// Since when no version before 0.1.2 has opened it, in Unix milliseconds.
-    pub(crate) upgraded_ms: u64,
     _lock: DirLock,
 }
 
@@ -75,8 +73,7 @@ impl DataDir {
             // The parents need not be readable.
             resolved.ancestors().skip(1).take_while(|dir| sync(dir).is_ok()).for_each(drop);
         }
-        let upgraded_ms = last_run::record(path, &lock);
-        Ok(Self { path: resolved, opened, identity, upgraded_ms, _lock: lock })
+        Ok(Self { path: resolved, opened, identity, _lock: lock })
     }
 
     /// Opens an existing directory, whichever node it belongs to.
@@ -129,6 +126,7 @@ impl DataDir {
         next: ClusterId,
         above: Option<Revision>,
     ) -> Result<(), DataDirError> {
+        self.require_baseline()?;
         self.become_identity(Identity {
             cluster: Some(next),
             stage: Stage::Recovering,

@@ -1,6 +1,5 @@
-//! Damaged replicas: finding them, rebuilding them, and migrating older files.
+//! Damaged replicas: finding them and rebuilding them.
 
-mod migration;
 mod repair;
 mod verification;
 
@@ -12,14 +11,10 @@ use std::time::Duration;
 use aspen_core::request::RequestError;
 use aspen_core::request::integrity::{GetIntegrity, NodeIntegrity, Verdict};
 use aspen_core::runtime::Instant;
-use aspen_core::{Caller, GroupId, NodeId};
+use aspen_core::{Caller, GroupId};
 use aspen_raft::Group;
-use aspen_storage::state::StateFormat;
 use parking_lot::Mutex;
 
-pub(crate) use self::migration::{
-    enable_for_new_states, format_for, migrate, outdated, replicas_without_runs,
-};
 pub use self::repair::rebuild_state;
 #[cfg(not(madsim))]
 pub(crate) use self::repair::{NO_OTHER_REPLICA, clear_passed_damage};
@@ -36,15 +31,11 @@ pub(crate) const VERIFY_EVERY_DEFAULT: Duration = Duration::from_secs(24 * 60 * 
 /// A node's settings and counters for these tasks.
 pub(crate) struct IntegrityState {
     verify_every: Option<Duration>,
-    /// Whether this process created the meta group's state.
-    is_new_node: bool,
     runs: verification::Runs,
     /// Held while a quarantined replica closes, so that its rebuild starts afterwards.
     closing: tokio::sync::Mutex<()>,
     /// When the files of each quarantined replica were last read, and how long that took.
     rechecks: Mutex<BTreeMap<GroupId, (Instant, Duration)>>,
-    /// Why this node's next migration cannot start.
-    pub(crate) migration_obstacle: Mutex<Option<String>>,
     /// Comparisons that this node has run, by their most serious verdict.
     pub(crate) verifications: Arc<Mutex<BTreeMap<Verdict, u64>>>,
     pub(crate) repairs: AtomicU64,
@@ -53,20 +44,9 @@ pub(crate) struct IntegrityState {
 }
 
 impl IntegrityState {
-    pub(crate) fn new(verify_every: Option<Duration>, is_new_node: bool) -> Self {
-        let (runs, closing, verifications, repairs, fetch) = Default::default();
-        let (rechecks, migration_obstacle) = Default::default();
-        Self {
-            verify_every,
-            is_new_node,
-            runs,
-            closing,
-            rechecks,
-            migration_obstacle,
-            verifications,
-            repairs,
-            fetch,
-        }
+    pub(crate) fn new(verify_every: Option<Duration>) -> Self {
+        let (runs, closing, rechecks, verifications, repairs, fetch) = Default::default();
+        Self { verify_every, runs, closing, rechecks, verifications, repairs, fetch }
     }
 }
 
@@ -75,15 +55,11 @@ pub(crate) async fn status(
     caller: Caller,
     _: GetIntegrity,
 ) -> Result<Vec<NodeIntegrity>, RequestError> {
-    Ok(collect(core, core.nodes_to_ask(caller)).await)
-}
-
-/// Returns this node's status and that of the `others` that respond, by id.
-async fn collect(core: &Core, others: Vec<NodeId>) -> Vec<NodeIntegrity> {
+    let others = core.nodes_to_ask(caller);
     let mut all = remote::request_all(core, others, &GetIntegrity).await.concat();
     all.push(own_status(core));
     all.sort_by_key(|status| status.node);
-    all
+    Ok(all)
 }
 
 pub(crate) fn own_status(core: &Core) -> NodeIntegrity {
@@ -94,7 +70,7 @@ pub(crate) fn own_status(core: &Core) -> NodeIntegrity {
     NodeIntegrity {
         node: core.node,
         quarantined: core.host.quarantined(),
-        without_checksums: outdated(core, StateFormat::Checksummed),
+        without_checksums: Vec::new(),
         disputed: ids(&|group| group.is_disputed() && !registry.is_retired(group.id())),
     }
 }

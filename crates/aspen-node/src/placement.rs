@@ -21,7 +21,7 @@ use aspen_sharding::placement::{
     Liveness, MoveRequest, NodeView, PlacementPolicy, PlacementView, Plan, ReplicationFactor,
     is_exempt, placed_members,
 };
-use aspen_sharding::{SHARD_REPLICAS_MAX, ShardCount, ShardPlacement, Topology};
+use aspen_sharding::{ShardPlacement, Topology};
 use parking_lot::Mutex;
 
 use crate::registry::Registry;
@@ -62,13 +62,6 @@ impl PlacementState {
         let changes = AtomicU64::new(0);
         Self { settings, result: Mutex::default(), downtime: Mutex::default(), changes }
     }
-}
-
-/// The topology of a cluster without one in its registry, which was founded by a version without
-/// shards: one shard, which every node holds.
-pub(crate) fn single_shard(registry: &Registry) -> Option<Topology> {
-    let nodes = registry.nodes.keys().copied().take(SHARD_REPLICAS_MAX).collect();
-    Topology::founding(ShardCount::ONE, &nodes).ok()
 }
 
 /// The cluster's replication factor.

@@ -90,14 +90,15 @@ impl Started {
         let replace_lost = open.replace_lost;
         let dir = runtime::spawn_blocking(move || {
             resumes.map_or(Ok(()), |cluster| DataDir::require_member(&path, cluster))?;
-            match DataDir::open(&path, node) {
+            let mut dir = match DataDir::open(&path, node) {
                 Err(DataDirError::OtherNode { found, .. })
                     if replace_lost && succeeds(found, node) =>
                 {
                     DataDir::open(&path, found)
                 }
                 opened => opened,
-            }
+            }?;
+            dir.require_baseline().map(|()| dir)
         });
         let dir = dir.await??;
         config.id = dir.identity().node.get();

@@ -82,7 +82,6 @@ impl Tasks {
         self.start(integrity::repair_quarantined(core.clone()));
         self.start(integrity::verify_on_schedule(core.clone()));
         self.start(integrity::verify_doubtful(core.clone(), client.clone()));
-        self.start(integrity::migrate(core.clone(), client));
     }
 
     /// Starts the periodic check of the disk.

@@ -1,8 +1,8 @@
 //! Rolling upgrades: which capabilities the members support, and when the cluster enables them.
 //!
 //! A capability is enabled only after every member has confirmed that it supports it, and never
-//! disabled again. Records in the registry are not enough for that: a node that is downgraded to a
-//! version before 0.1.2 leaves its record behind.
+//! disabled again. Records in the registry are not enough for that: a node may have been downgraded
+//! since it wrote its record.
 
 mod progress;
 
@@ -73,11 +73,6 @@ impl UpgradeState {
         }
         true
     }
-
-    /// Returns the time since which no older version ran here; `None` until the node has started.
-    pub(crate) fn upgraded_ms(&self) -> Option<u64> {
-        Some(self.sink.get()?.as_ref().and_then(|sink| sink.upgraded_ms()).unwrap_or(0))
-    }
 }
 
 pub(crate) fn own_build() -> BuildInfo {
@@ -123,23 +118,11 @@ pub(crate) async fn require(core: &Core, capability: Capability) -> Result<(), R
 }
 
 pub(crate) async fn build_info(
-    core: &Core,
+    _: &Core,
     _: Caller,
     _: GetBuildInfo,
 ) -> Result<BuildInfo, RequestError> {
-    confirmed_build(core)
-        .ok_or_else(|| RequestError::new(ErrorKind::Unavailable, "the node is starting"))
-}
-
-/// Returns this node's build, unless its record is from before a downgrade. Confirming that record
-/// could finish the upgrade without a new delay.
-fn confirmed_build(core: &Core) -> Option<BuildInfo> {
-    let registry = core.registry();
-    let record = registry.support.get(&core.node).filter(|_| !pending_here(&registry).is_empty());
-    let is_current = |record: &SupportRecord| {
-        core.upgrade.upgraded_ms().is_some_and(|at_ms| at_ms <= record.since_ms)
-    };
-    record.is_none_or(is_current).then(own_build)
+    Ok(own_build())
 }
 
 pub(crate) async fn status(
@@ -185,7 +168,6 @@ pub(crate) async fn enable_pending(
         }
         Ok(vec![registry::set_enabled(&enabled.union(&pending))])
     };
-    // Before the redirect, because the leader may be too old to give the reason.
     if decide(&registry)?.is_empty() {
         return Ok(registry.enabled.clone());
     }
@@ -259,13 +241,9 @@ async fn ask_members(core: &Core, registry: &Registry) -> Responses {
     responses.filter_map(|(node, build)| Some((node, build?))).collect()
 }
 
-/// Returns `None` if the node does not respond, and `Some(None)` if it is older than 0.1.2.
-pub(crate) async fn ask_build(core: &Core, node: NodeId) -> Option<Option<BuildInfo>> {
+async fn ask_build(core: &Core, node: NodeId) -> Option<BuildInfo> {
     if node == core.node {
-        return confirmed_build(core).map(Some);
+        return Some(own_build());
     }
-    match remote::request(core, node, &GetBuildInfo).await? {
-        Ok(build) => Some(Some(build)),
-        Err(error) => error.is_unsupported().then_some(None),
-    }
+    remote::request(core, node, &GetBuildInfo).await?.ok()
 }

@@ -55,7 +55,7 @@ pub use convergence::{Blocked, UnderWay};
 pub use deprecated::{MoveWish, NodeSituation, Situation, WishProblem, balance_leaders, founding};
 pub use desired_members::{DesiredMembers, is_exempt, placed_members};
 pub use growth::{GrowthAdvice, dominant_shard, needed_shards};
-pub use leaders::{optimal_leaders, preferred_leaders};
+pub use leaders::preferred_leaders;
 pub use membership::{MembershipStep, MembershipView};
 pub use move_request::{MoveProblem, MoveRequest};
 pub use new_generation::{NewGenerationError, place_new_generation};

@@ -1,12 +1,11 @@
 //! Measures random puts, gets and scans of a large state, without a log or a network.
 //!
 //! ```sh
-//! cargo run --release -p aspen-storage --example state_speed -- KEYS VALUE_BYTES MEMORY_MIB FORMAT
+//! cargo run --release -p aspen-storage --example state_speed -- KEYS VALUE_BYTES MEMORY_MIB
 //! ```
 //!
 //! It loads the keys, and overwrites half as many in each of four rounds. History lasts one round.
-//! `FORMAT` is 7 for sorted runs, or 6. Times are CPU times, and include flushes and merges. It
-//! needs Linux.
+//! Times are CPU times, and include flushes and merges. It needs Linux.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -111,11 +110,7 @@ async fn main() -> Outcome {
     let argument =
         |place, default| std::env::args().nth(place).map_or(Ok(default), |it| it.parse());
     let (keys, value_bytes) = (argument(1, 5_000_000_usize)? as u64, argument(2, 256)?);
-    let format = match argument(4, 7)? {
-        6 => StateFormat::Checksummed,
-        7 => StateFormat::SortedRuns,
-        _ => return Err("FORMAT must be 6 or 7".into()),
-    };
+    let format = StateFormat::SortedRuns;
     let dir = tempfile::tempdir()?;
     let state =
         SqliteStateMachine::open_in_format(dir.path(), GroupId::META, Default::default(), format)?;

@@ -51,13 +51,15 @@ pub use snapshot::{
     SnapshotHeader, SnapshotReader, SnapshotWriter,
 };
 pub use sqlite::{
-    Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemoryLimits, MemorySql,
-    READERS_MAX, STATE_FORMAT, SqliteStateMachine, StateDigest, StateFormat, StateOptions,
-    StateRebuild, StoredPosition, check_dir, check_state, is_disputed, stored_position,
-    stored_revision,
+    DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemoryLimits, MemorySql, READERS_MAX,
+    SqliteStateMachine, StateDigest, StateFormat, StateOptions, StateRebuild, StoredPosition,
+    check_dir, check_state, is_disputed, stored_position, stored_revision,
 };
 #[doc(hidden)]
-pub use sqlite::{DiskAccount, DiskCharge, Measurement, clear_passed_damage, index_in_files};
+pub use sqlite::{
+    DiskAccount, DiskCharge, Measurement, clear_passed_damage, index_in_files,
+    require_room_for_rewrite,
+};
 pub use tables::{Live, Summary, Tables, Version};
 #[doc(hidden)]
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};

@@ -9,7 +9,7 @@ use aspen_core::{
     Access, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply, Reply,
     Revision, ScanPage, ScanRequest, Validation, codec, runtime,
 };
-use aspen_storage::state::{Checksums, CopyId, DigestScan, StateFormat, StateSize, WriteDelays};
+use aspen_storage::state::{CopyId, DigestScan, StateSize, WriteDelays};
 use aspen_storage::{
     AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
     SnapshotFile, StateError, StateMachine,
@@ -281,20 +281,8 @@ impl StateMachine for ObservedState {
         self.inner.size()
     }
 
-    fn checksums(&self) -> Option<Checksums> {
-        self.inner.checksums()
-    }
-
-    fn format(&self) -> Option<StateFormat> {
-        self.inner.format()
-    }
-
-    async fn migrate(&self, format: StateFormat) -> Result<(), StateError> {
-        self.inner.migrate(format).await
-    }
-
-    async fn add_checksums(&self) -> Result<(), StateError> {
-        self.inner.add_checksums().await
+    fn has_digest(&self) -> bool {
+        self.inner.has_digest()
     }
 
     async fn begin_digest(&self) -> Result<DigestScan, StateError> {

@@ -15,7 +15,6 @@ use aspen_node::compose::{
 };
 use aspen_raft::OpenError;
 use aspen_sharding::ShardCount;
-use aspen_storage::state::StateFormat;
 use aspen_storage::{GroupLog, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use madsim::runtime::Handle;
@@ -220,15 +219,6 @@ impl GroupSource for Source {
         let log = ObservedLog::open(self.log.group(group), None, replica, oracle.clone()).await;
         oracle.rebuilds(replica);
         Some((log.ok()?, directory))
-    }
-
-    fn enable_format(&self, format: StateFormat) {
-        let mut states = self.machine.states.lock();
-        states.format = format.max(states.format);
-    }
-
-    fn format(&self) -> StateFormat {
-        self.machine.states.lock().format
     }
 }
 

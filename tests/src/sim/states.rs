@@ -20,8 +20,6 @@ pub(crate) struct States {
     memory: BTreeMap<GroupId, MemoryDisk>,
     /// Which copy of the directory is the node's disk.
     copy: u64,
-    /// The format of new states.
-    pub(crate) format: StateFormat,
     volume: Option<Arc<Volume>>,
 }
 
@@ -29,14 +27,7 @@ impl States {
     /// Empty disks below `root`.
     pub(crate) fn new(kind: StateKind, node: NodeId, root: &Path) -> Self {
         let root = root.join(format!("node-{node}"));
-        let states = Self {
-            kind,
-            root,
-            memory: BTreeMap::new(),
-            copy: 0,
-            format: StateFormat::Plain,
-            volume: None,
-        };
+        let states = Self { kind, root, memory: BTreeMap::new(), copy: 0, volume: None };
         files::watch(&states.directory());
         states
     }
@@ -55,7 +46,7 @@ impl States {
                     &directory,
                     group,
                     options.clone(),
-                    self.format,
+                    StateFormat::SortedRuns,
                 )?)
             }
         }

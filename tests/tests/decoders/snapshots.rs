@@ -5,6 +5,7 @@ use std::path::Path;
 use aspen_core::{
     Command, GroupId, LogIndex, Operation, Proposal, ProposalBatch, Transaction, Value, codec,
 };
+use aspen_storage::state::StateFormat;
 use aspen_storage::state::{
     HEAD_BYTES_MIN, SNAPSHOT_HEADER_BYTES_MAX, SnapshotHeader, SnapshotReader, SnapshotWriter,
 };
@@ -52,7 +53,7 @@ async fn snapshot(dir: &Path) -> Vec<u8> {
 
 fn open(dir: &Path) -> std::sync::Arc<SqliteStateMachine> {
     let options = StateOptions { head_bytes_max: HEAD_BYTES_MIN, ..StateOptions::default() };
-    SqliteStateMachine::open(dir, GROUP, options).unwrap()
+    SqliteStateMachine::open_in_format(dir, GROUP, options, StateFormat::SortedRuns).unwrap()
 }
 
 fn is_specific(error: &StateError) -> bool {

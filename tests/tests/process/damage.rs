@@ -11,6 +11,7 @@ use aspen_core::{
     ErrorKind, GroupId, Key, KeyRange, KeyValueStore, LogIndex, Operation, Proposal, ProposalBatch,
     ScanRequest, ShardId, Value, WriteCommand, codec, runtime,
 };
+use aspen_storage::state::StateFormat;
 use aspen_storage::{
     Entry, EntryPayload, Position, SqliteStateMachine, StateMachine, StateOptions,
 };
@@ -188,7 +189,13 @@ async fn process_a_replica_without_a_sound_peer_keeps_its_files_and_waits() {
 async fn diverge(cluster: &ProcessCluster, id: u64) {
     let (directory, group) =
         (cluster.node_directory(id).join("shard-0"), GroupId::shard(ShardId::new(0)));
-    let state = SqliteStateMachine::open(&directory, group, StateOptions::default()).unwrap();
+    let state = SqliteStateMachine::open_in_format(
+        &directory,
+        group,
+        StateOptions::default(),
+        StateFormat::SortedRuns,
+    )
+    .unwrap();
     let position = state.applied().position.unwrap();
     let delete = WriteCommand::Delete { key: Key::try_from("account/0007").unwrap() };
     let proposals = vec![Proposal {
@@ -391,12 +398,10 @@ async fn process_a_released_cluster_repairs_a_replica_that_differs_and_gains_che
     stop_without_wal(&mut cluster, 3).await;
     flip(&cluster, 3, "shard-0", BALANCE);
     cluster.restart(3);
-    for id in cluster.ids() {
-        cluster.upgrade(id).await;
-    }
-    wait_for_integrity(&cluster, |integrity| integrity["replicas_without_checksums"] == 6);
-    with("upgrade finish", run(&cluster, "cluster verify").unwrap_err()).unwrap();
-    eventually(|| run(&cluster, "cluster upgrade finish"));
+    cluster.wait_converged().await;
+    cluster.upgrade_all();
+    // The comparison that follows the rewrite comes within a minute. This one spares the wait.
+    eventually(|| run(&cluster, "cluster verify"));
     wait_until_sound(&cluster);
     eventually(|| run(&cluster, "cluster transfer --to 3"));
     assert_balances(&client).await;

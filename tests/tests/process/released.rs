@@ -11,6 +11,7 @@
 //! stay.
 
 mod incarnations;
+mod killed_clusters;
 mod sorted_runs;
 
 use std::path::Path;
@@ -30,6 +31,8 @@ use aspen_layers::time_series::{Query, Selector, TimeSeriesLayer};
 use aspen_node::{Node, NodeBuilder};
 use aspen_txn::Database;
 use futures_util::TryStreamExt;
+
+use crate::isolation::{SmallDisk, isolated};
 
 /// The cookie of the archived nodes.
 pub(crate) const COOKIE: &str = "released-data-cookie-0123456789abcdef";
@@ -66,6 +69,33 @@ async fn a_resized_node_of_a200506_opens_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn four_shards_of_da86474_open_whole() {
     opens_whole("da86474-four-shards.tar.gz", [(2, 11, 6), (9, 10, 2)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_node_of_92c0b773_opens_whole() {
+    opens_whole("92c0b773-one-shard.tar.xz", [(1, 11, 6), (14, 15, 2)]).await;
+}
+
+#[test]
+fn a_disk_without_room_for_the_rewrite_stays_as_it_is() {
+    isolated("released::a_disk_without_room_for_the_rewrite_stays_as_it_is", async {
+        let dir = tempfile::tempdir().unwrap();
+        let _disk = SmallDisk::mount(dir.path(), 256);
+        unpack("5435214-one-shard.tar.gz", dir.path());
+        let (path, filler) = (dir.path().join("node"), dir.path().join("filler"));
+        let identity = || std::fs::read(path.join("identity.json")).unwrap();
+        let (before, mut file) = (identity(), std::fs::File::create(&filler).unwrap());
+        let full = std::io::copy(&mut std::io::repeat(1), &mut file).unwrap_err();
+        assert_eq!(full.kind(), std::io::ErrorKind::StorageFull);
+        file.set_len(file.metadata().unwrap().len() - 50_000).unwrap();
+        let refused = NodeBuilder::new(1, &path).cookie(COOKIE).start().await.err().unwrap();
+        assert!(refused.to_string().contains("must be rewritten"), "{refused}");
+        assert_eq!(identity(), before);
+        file.set_len(0).unwrap();
+        let node = start(&path).await;
+        is_whole(node.store(), [(2, 11, 6), (14, 15, 2)], 3_000).await;
+        node.shutdown().await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

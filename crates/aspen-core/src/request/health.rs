@@ -102,8 +102,6 @@ impl Ailment {
     pub const CERTIFICATE: &str = "certificate";
     /// A table with a fixed limit, such as that of leases, is nearly full.
     pub const TABLE_FILLING: &str = "table_filling";
-    /// A replica cannot be migrated to the newest state format.
-    pub const MIGRATION_BLOCKED: &str = "migration_blocked";
     /// A replica needs a snapshot, for which its disk has no room.
     pub const SNAPSHOT_BLOCKED: &str = "snapshot_blocked";
     /// Another process runs, or has just tried to run, with the identity of a node.

@@ -31,7 +31,6 @@ pub(crate) async fn bootstrap(core: &Core, founding: &Founding) -> Result<(), Co
     let topology = topology.map_err(late)??;
     let groups: Vec<GroupId> = topology.shards().iter().map(|it| it.group).collect();
     let shards = groups.len();
-    core.source.enable_format(crate::integrity::format_for(&core.current_registry().await.enabled));
     let created = stream::iter(groups).map(|group| init_group(core, group, shards));
     created.buffer_unordered(GROUPS_AT_A_TIME).try_collect::<()>().await
 }

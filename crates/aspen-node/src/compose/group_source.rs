@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use aspen_core::GroupId;
 use aspen_raft::OpenError;
-use aspen_storage::state::{Checksums, StateFormat};
 use aspen_storage::{GroupLog, StateMachine};
 use async_trait::async_trait;
 
@@ -61,26 +60,5 @@ pub trait GroupSource: Send + Sync + 'static {
     #[doc(hidden)]
     fn leases_max(&self) -> Option<usize> {
         None
-    }
-
-    /// Gives checksums to the states that are created from now on.
-    fn enable_checksums(&self) {}
-
-    /// Returns whether new states get checksums.
-    fn checksums(&self) -> Checksums {
-        Checksums::Off
-    }
-
-    /// Gives at least this format to the states that are created from now on. By default, they
-    /// only get checksums, and are migrated later.
-    fn enable_format(&self, format: StateFormat) {
-        if format.checksums() == Checksums::On {
-            self.enable_checksums();
-        }
-    }
-
-    /// Returns the format of new states.
-    fn format(&self) -> StateFormat {
-        self.checksums().into()
     }
 }

@@ -150,7 +150,6 @@ impl OpenNode {
             return Err(error);
         }
         self.links.set_peers(entry.nodes.clone());
-        let is_new = self.meta.state().applied().position.is_none();
         let core = Core {
             node: own.id,
             endpoint: own.endpoint,
@@ -177,7 +176,7 @@ impl OpenNode {
             resize: ResizeProgress::default(),
             growth_notice: Default::default(),
             upgrade: UpgradeState::new(self.finish_upgrade_after),
-            integrity: IntegrityState::new(self.verify_every, is_new),
+            integrity: IntegrityState::new(self.verify_every),
             gateway: Default::default(),
             history: Duration::from_millis(self.settings.raft.history_ms),
             refusal: Mutex::default(),

@@ -21,10 +21,4 @@ pub trait PeerSink: Send + Sync + 'static {
     async fn save_capabilities(&self, _enabled: Capabilities) -> bool {
         true
     }
-
-    /// Returns the time since which no version before 0.1.2 has opened the node's files, in Unix
-    /// milliseconds, if that is known. The delay of an automatic finish starts no earlier.
-    fn upgraded_ms(&self) -> Option<u64> {
-        None
-    }
 }

@@ -9,17 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{DataDirError, write_json};
 
-/// The format of a data directory.
-const FORMAT: u64 = 1;
-
-/// The format while a recovery is under way: programs that do not know of recoveries refuse it.
-const FORMAT_RECOVERING: u64 = 2;
-
-/// The format once the cluster has enabled a capability: versions that have none refuse it.
-const FORMAT_CAPABILITIES: u64 = 3;
-
-/// The newest format that this program knows.
-const FORMAT_KNOWN: u64 = FORMAT_CAPABILITIES;
+/// The format of the file. Earlier ones lack some of the optional fields.
+const FORMAT: u64 = 3;
 
 /// The progress of a node's entry into its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +60,7 @@ struct StoredIdentity {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     above: Option<u64>,
     created_ms: u64,
-    #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
+    #[serde(default)]
     capabilities: Capabilities,
 }
 
@@ -102,7 +93,7 @@ impl Identity {
             replaces: None,
             above: None,
             created_ms: runtime::unix_time_ms(),
-            capabilities: Capabilities::default(),
+            capabilities: Capabilities::baseline(),
         };
         identity.save(dir)?;
         Ok(identity)
@@ -123,13 +114,8 @@ impl Identity {
 
     /// Writes the identity, durably.
     pub(crate) fn save(&self, dir: &Path) -> Result<(), DataDirError> {
-        let format = match self.stage {
-            _ if !self.capabilities.is_empty() => FORMAT_CAPABILITIES,
-            Stage::Recovering => FORMAT_RECOVERING,
-            Stage::New | Stage::Founding | Stage::Member => FORMAT,
-        };
         let stored = StoredIdentity {
-            format,
+            format: FORMAT,
             node: self.node.get(),
             cluster: self.cluster.map(|cluster| cluster.to_string()),
             stage: self.stage,
@@ -145,11 +131,11 @@ impl Identity {
         let damaged = |detail: String| DataDirError::Damaged { path: path.to_owned(), detail };
         let StoredFormat { format } =
             serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
-        if format > FORMAT_KNOWN {
+        if format > FORMAT {
             return Err(DataDirError::NewerFormat {
                 path: dir.to_owned(),
                 found: format,
-                known: FORMAT_KNOWN,
+                known: FORMAT,
             });
         }
         let stored: StoredIdentity =

@@ -4,7 +4,6 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::time::SystemTime;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -16,9 +15,6 @@ use super::DataDirError;
 #[derive(Debug)]
 pub(crate) struct DirLock {
     _file: File,
-    /// When the file was last modified, before and after this process wrote to it.
-    pub(super) modified_before: Option<SystemTime>,
-    pub(super) modified: Option<SystemTime>,
 }
 
 impl DirLock {
@@ -39,11 +35,9 @@ impl DirLock {
             Err(Errno::WOULDBLOCK) => return Err(in_use(dir, &mut file)),
             Err(error) => return Err(io(&error.into())),
         }
-        let modified = |file: &File| file.metadata().and_then(|found| found.modified()).ok();
-        let modified_before = modified(&file);
         // The id only improves an error message, and a node must start on a full disk.
         let _ = write_owner(&mut file);
-        Ok(Self { modified_before, modified: modified(&file), _file: file })
+        Ok(Self { _file: file })
     }
 }
 

@@ -133,34 +133,20 @@ fn secrets_are_for_their_owner_only() {
 }
 
 #[test]
-fn a_directory_keeps_the_released_format_until_a_capability_is_enabled() {
+fn the_capabilities_of_a_directory_only_grow() {
     let dir = tempfile::tempdir().unwrap();
     DataDir::open(dir.path(), NODE).unwrap().enter(CLUSTER, Stage::Member).unwrap();
-    let format = |enabled: &Capabilities| {
+    let require = |enabled: &Capabilities| {
         Identity::require(dir.path(), enabled).unwrap();
-        let text = std::fs::read_to_string(dir.path().join("identity.json")).unwrap();
-        serde_json::from_str::<serde_json::Value>(&text).unwrap()["format"].clone()
+        Identity::load(dir.path()).unwrap().unwrap().capabilities
     };
-    assert_eq!(format(&Capabilities::default()), 1);
-    assert_eq!(format(&Capabilities::supported()), 3);
-    // A replica that lags behind must not lower it again, and neither must a recovery.
+    assert_eq!(require(&Capabilities::default()), Capabilities::baseline());
+    assert_eq!(require(&Capabilities::supported()), Capabilities::supported());
+    // A replica that lags behind must not lower them again, and neither must a recovery.
     DataDir::open(dir.path(), NODE).unwrap().begin_recovery(ClusterId::new([8; 16]), None).unwrap();
-    assert_eq!(format(&Capabilities::default()), 3);
+    assert_eq!(require(&Capabilities::default()), Capabilities::supported());
 
-    format(&Capabilities::from_iter(["of-a-later-release"]));
+    Identity::require(dir.path(), &Capabilities::from_iter(["of-a-later-release"])).unwrap();
     let error = DataDir::open(dir.path(), NODE).unwrap_err().to_string();
     assert!(error.contains("of-a-later-release") && error.contains("downgraded"), "{error}");
-}
-
-#[test]
-fn only_a_run_of_an_older_version_changes_the_time_of_the_upgrade() {
-    let dir = tempfile::tempdir().unwrap();
-    let upgraded_ms = || DataDir::open(dir.path(), NodeId::new(1)).unwrap().upgraded_ms;
-    let (first_ms, path) = (upgraded_ms(), dir.path().join("last-run.json"));
-    let earlier = std::fs::read_to_string(&path).unwrap().replacen(&first_ms.to_string(), "7", 1);
-    std::fs::write(&path, earlier).unwrap();
-    assert_eq!([upgraded_ms(), upgraded_ms()], [7, 7]);
-    let lock = std::fs::File::create(dir.path().join("lock")).unwrap();
-    lock.set_modified(std::time::UNIX_EPOCH).unwrap();
-    assert_ne!(upgraded_ms(), 7);
 }

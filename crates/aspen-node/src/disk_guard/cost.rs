@@ -8,7 +8,7 @@ use aspen_core::{
     SCAN_RESULTS_MAX, ScanRequest,
 };
 use aspen_storage::StateMachine;
-use aspen_storage::state::{DiskAccount, DiskCharge, StateFormat};
+use aspen_storage::state::{DiskAccount, DiskCharge};
 
 /// A value goes into the log, the write-ahead log and the database. Each may round it up to twice
 /// its size.
@@ -145,10 +145,7 @@ impl Cost {
 
     /// Adds the keys that ranges and leases have now. It stops counting above `bytes_max`.
     pub(super) async fn complete(&mut self, state: &dyn StateMachine, bytes_max: u64) {
-        // Before sorted runs, a deletion copies its value into the history.
-        let is_old = state.format().is_some_and(|format| format < StateFormat::SortedRuns);
-        let extra = if is_old { 2 * KEY_IN_ROW_BYTES } else { 0 };
-        let cost_of = |key: &Key| key_cost(key.as_bytes().len() as u64) + extra;
+        let cost_of = |key: &Key| key_cost(key.as_bytes().len() as u64);
         if let Some(lease) = self.lease.take() {
             let leased = state.leased(lease, LEASE_KEYS_MAX).await.ok().flatten();
             self.bytes += leased.iter().flat_map(|it| &it.keys).map(cost_of).sum::<u64>();

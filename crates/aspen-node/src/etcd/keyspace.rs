@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use aspen_core::capability::Capability;
 use aspen_core::request::RequestError;
 use aspen_core::request::etcd::{CreateEtcdKeyspace, GetEtcdAlarms, HasEtcdKeyspace, SwapEtcdAuth};
 use aspen_core::{Caller, ClusterController, ErrorKind, GroupId, Operation, Value, runtime};
@@ -108,7 +107,6 @@ pub(crate) async fn maintain(core: &Core, registry: &Registry) {
     }
     let gateway = core.gateway.record.get();
     if registry.etcd.gateways.get(&core.node) != gateway
-        && registry.enabled.contains(Capability::ETCD_KEYSPACE)
         && let Err(error) = write_registry(core, etcd::set_gateway(core.node, gateway)).await
     {
         tracing::debug!(%error, "cannot register the etcd gateway yet");

@@ -178,8 +178,7 @@ async fn download(
             Err(error) => failures.push(format!("from node {node}: {error}")),
             Ok(false) => is_disputed = true,
             Ok(true) => {
-                let format = source.format();
-                runtime::spawn_background(move || rebuild.install_in_format(format)).await??;
+                runtime::spawn_background(move || rebuild.install()).await??;
                 tracing::info!(%group, from = %node, "a damaged replica is rebuilt");
                 return Ok(());
             }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Client;
-use aspen_core::capability::Capability;
 use aspen_core::request::RequestError;
 use aspen_core::request::integrity::{Pace, Verdict, Verification, VerifyGroup};
 use aspen_core::runtime::{self, watch};
@@ -131,10 +130,9 @@ pub(crate) async fn verify_on_schedule(core: Arc<Core>) {
             let is_due = group.has_unfinished_verification()
                 || period(id, group.verified_ms(), every)
                     != period(id, runtime::unix_time_ms(), every);
-            let has_files = group.state().checksums().is_some();
-            let is_in_use = has_files && registry.era_of(id) == GroupEra::Present;
+            let is_in_use = group.state().has_digest() && registry.era_of(id) == GroupEra::Present;
             let leads = group.leader() == Some(core.node);
-            if is_due && is_in_use && leads && registry.enabled.contains(Capability::INTEGRITY) {
+            if is_due && is_in_use && leads {
                 let request =
                     VerifyGroup { group: id, id: runtime::random_u64(), pace: Pace::Background };
                 while let Ok(None) = poll(&core, request).await {}
@@ -160,7 +158,6 @@ pub(crate) async fn verify_doubtful(core: Arc<Core>, client: Client) {
             };
             if asked.get(&group).is_some_and(|(known, _)| *known == doubt)
                 || registry.era_of(group) != GroupEra::Present
-                || !registry.enabled.contains(Capability::INTEGRITY)
             {
                 continue;
             }

@@ -13,10 +13,7 @@ use aspen_sharding::placement::{
 };
 use aspen_sharding::{Epoch, ShardCount, Topology};
 
-use super::{
-    Downtime, PlacementInput, PlacementSettings, lost_meta_voters, replication, single_shard,
-    status,
-};
+use super::{Downtime, PlacementInput, PlacementSettings, lost_meta_voters, replication, status};
 use crate::registry::Registry;
 
 fn ids(raw: impl IntoIterator<Item = u64>) -> impl Iterator<Item = NodeId> {
@@ -124,19 +121,6 @@ fn replicas_that_share_a_zone_are_parted() {
     assert_eq!(moved.steps[0].reason, Reason::SameZone);
     let parted = plan(&four, &[1, 3, 4], &[], &Downtime::default(), runtime::now());
     assert!(parted.is_settled());
-}
-
-/// A registry without a topology was written by a version without shards: every node holds the one
-/// shard.
-#[test]
-fn what_was_founded_before_keeps_all_its_replicas() {
-    let five = registry(5, None);
-    assert_eq!(replication(&five), ReplicationFactor::FIVE);
-    let topology = single_shard(&five).unwrap();
-    assert_eq!((topology.epoch(), topology.shards().len()), (Epoch::FIRST, 1));
-    assert_eq!(topology.shards()[0].replicas.len(), 5);
-    let plan = plan(&five, &[1, 2, 3, 4, 5], &[], &Downtime::default(), runtime::now());
-    assert!(plan.is_settled() && plan.blocked.is_empty());
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use aspen_core::{GroupId, runtime};
 use aspen_raft::ClosedReplica;
+use aspen_storage::state::StateFormat;
 use aspen_storage::{RedbLogStore, SqliteStateMachine, StateError, StateMachine, StateOptions};
 use futures_util::future::BoxFuture;
 
@@ -43,7 +44,8 @@ pub(super) async fn open_applied(
     options: StateOptions,
 ) -> Result<Arc<dyn StateMachine>, StartError> {
     let path = path.to_owned();
-    let open = move || SqliteStateMachine::open(&path, group, options);
+    let open =
+        move || SqliteStateMachine::open_in_format(&path, group, options, StateFormat::SortedRuns);
     let state = runtime::spawn_blocking(open).await?;
     let state = state.map_err(|error| StartError::State { group, error })?;
     let replica = ClosedReplica::new(group, log.group(group), state.applied());

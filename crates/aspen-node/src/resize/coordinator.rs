@@ -286,7 +286,7 @@ impl<'a> Coordinator<'a> {
         create_groups::found_all(self).await?;
         self.core.resize.set_problem(None);
         // The comparison comes next: this phase holds up changes of nodes, so it must not pause.
-        let after = match can_compare(self.core, &registry) {
+        let after = match can_compare(self.core) {
             true => Revisions::new(),
             false => newest_revisions(&self.store_of(&registry.topology)?).await?,
         };

@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use aspen_core::capability::Capability;
 use aspen_core::pacing::Rate;
 use aspen_core::request::integrity::{Pace, Verdict, Verification};
 use aspen_core::{GroupId, NodeId, runtime};
@@ -21,9 +20,9 @@ use crate::registry::Registry;
 /// A comparison at full speed cannot slow down again, so a short lull must not start one.
 const IDLE_AFTER: Duration = Duration::from_secs(5);
 
-/// Returns whether replicas can be compared: the upgrade is finished, and they are stored in files.
-pub(super) fn can_compare(core: &Core, registry: &Registry) -> bool {
-    registry.enabled.contains(Capability::INTEGRITY) && core.meta().state().checksums().is_some()
+/// Returns whether replicas can be compared, which those in memory cannot.
+pub(super) fn can_compare(core: &Core) -> bool {
+    core.meta().state().has_digest()
 }
 
 /// Compares the old shards, and then records the revisions to copy unless an earlier attempt
@@ -50,7 +49,7 @@ async fn compare_sources(
     registry: &Registry,
     resize: &ResizeRecord,
 ) -> Result<BTreeSet<NodeId>, Interrupted> {
-    if !can_compare(coordinator.core, registry) {
+    if !can_compare(coordinator.core) {
         return Ok(BTreeSet::new());
     }
     if coordinator.core.meta().is_disputed() {

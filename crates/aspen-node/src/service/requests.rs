@@ -95,7 +95,6 @@ handlers! {
     RestoreCredentials => credentials::restore,
     VerifyGroup => integrity::verify_group,
     GetIntegrity => integrity::status,
-    GetReplicasWithoutRuns => integrity::replicas_without_runs,
     QueuePolls => watches::queue_polls,
     HasEtcdKeyspace => keyspace::exists,
     CreateEtcdKeyspace => keyspace::create,

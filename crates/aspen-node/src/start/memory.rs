@@ -56,11 +56,11 @@ impl NodeMemory {
         dir: &Path,
         group: GroupId,
         shards: usize,
-        format: StateFormat,
     ) -> Result<Arc<SqliteStateMachine>, StateError> {
         let options = self.options(group, shards);
         let page_cache_bytes = page_cache_bytes(&options);
-        let state = SqliteStateMachine::open_in_format(dir, group, options, format)?;
+        let state =
+            SqliteStateMachine::open_in_format(dir, group, options, StateFormat::SortedRuns)?;
         if group != GroupId::META {
             let sized = SizedState { state: Arc::downgrade(&state), page_cache_bytes };
             self.groups.lock().insert(group, sized);

@@ -18,7 +18,6 @@ pub(super) struct PeerFiles {
     peers: PathBuf,
     acquaintances: PathBuf,
     ticket: PathBuf,
-    upgraded_ms: u64,
 }
 
 impl PeerFiles {
@@ -30,7 +29,6 @@ impl PeerFiles {
             peers: dir.peers_file(),
             acquaintances: dir.acquaintances_file(),
             ticket: dir.ticket_file(),
-            upgraded_ms: dir.upgraded_ms,
         }
     }
 }
@@ -53,10 +51,6 @@ impl PeerSink for PeerFiles {
     async fn save_capabilities(&self, enabled: Capabilities) -> bool {
         let dir = self.dir.clone();
         save(self.opened.clone(), "identity", move || Identity::require(&dir, &enabled)).await
-    }
-
-    fn upgraded_ms(&self) -> Option<u64> {
-        Some(self.upgraded_ms)
     }
 }
 

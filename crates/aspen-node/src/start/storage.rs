@@ -8,7 +8,6 @@ use aspen_core::{GroupId, runtime};
 use aspen_raft::OpenError;
 use aspen_storage::error_text::{has_advice, without_advice};
 use aspen_storage::own_files::OpenedPath;
-use aspen_storage::state::StateFormat;
 use aspen_storage::{GroupLog, LogError, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -33,7 +32,6 @@ pub(crate) struct Storage {
     states: Mutex<BTreeMap<GroupId, Arc<dyn StateMachine>>>,
     /// Why the states that failed to open are damaged.
     damaged: Mutex<BTreeMap<GroupId, String>>,
-    format: Mutex<StateFormat>,
 }
 
 impl Storage {
@@ -50,9 +48,8 @@ impl Storage {
         let (log, log_file) = runtime::spawn_blocking(open).await?.map_err(with_advice)?;
         let (path, removed) = (dir.path().to_owned(), dir.removed_groups());
         let (states, damaged) = Default::default();
-        let format = Mutex::new(crate::integrity::format_for(&dir.identity().capabilities));
         let (opened, closing) = ([dir.opened.clone(), log_file], Default::default());
-        let storage = Self { opened, closing, path, removed, memory, log, states, damaged, format };
+        let storage = Self { opened, closing, path, removed, memory, log, states, damaged };
         match storage.open_held(dir, allows_damage).await {
             Ok(()) => Ok(storage),
             Err(error) => {
@@ -153,9 +150,9 @@ impl Storage {
         shards: usize,
     ) -> std::io::Result<Result<Arc<dyn StateMachine>, StateError>> {
         self.check_directory().await?;
-        let (memory, format) = (self.memory.clone(), self.format());
+        let memory = self.memory.clone();
         let dir = self.path.join(group.to_string());
-        let open = move || memory.open(&dir, group, shards, format);
+        let open = move || memory.open(&dir, group, shards);
         let opened = match runtime::spawn_blocking(open).await? {
             Ok(state) => self.require_log_after(group, state).await,
             Err(error) => Err(error),
@@ -240,15 +237,6 @@ impl GroupSource for Storage {
     async fn files(&self, group: GroupId) -> Option<(Arc<dyn GroupLog>, PathBuf)> {
         self.check_directory().await.ok()?;
         Some((self.log.group(group), self.path.join(group.to_string())))
-    }
-
-    fn enable_format(&self, format: StateFormat) {
-        let mut own = self.format.lock();
-        *own = format.max(*own);
-    }
-
-    fn format(&self) -> StateFormat {
-        *self.format.lock()
     }
 }
 

@@ -12,9 +12,9 @@ use super::idle_period::IdlePeriod;
 use crate::compose::open_group;
 use crate::core::Core;
 use crate::data_dir::sibling_count;
+use crate::etcd;
 use crate::peers::remote::members_of;
 use crate::registry::{GroupEra, Registry};
-use crate::{etcd, integrity};
 
 /// How often to compare.
 const COMPARE_EVERY: Duration = Duration::from_millis(100);
@@ -73,7 +73,6 @@ async fn open_placed(core: &Core, registry: &Registry, later: &mut BTreeMap<Grou
     };
     let placed = placed_here(core, &latest);
     for group in missing.into_iter().filter(|group| placed.contains(group)) {
-        integrity::enable_for_new_states(core, &latest).await;
         if open(core, group, sibling_count(group, &placed)).await {
             core.counters.proposals.begin(group);
         } else {

@@ -16,7 +16,7 @@ use aspen_sharding::placement::{Blocked, PlacementJournal, PlacementReport, Plan
 use crate::core::Core;
 use crate::placement::{
     ClusterSurvey, Downtime, NodeHealth, PlacementInput, PlacementResult, add_etcd_status, removal,
-    replication, single_shard, status, survey,
+    status, survey,
 };
 use crate::registry::{self, ChangeError, Registry};
 use crate::service::cluster::replacement::SILENCE_MIN;
@@ -78,7 +78,7 @@ impl PlacementController {
         let (registry, now, term) = (core.registry(), runtime::now(), core.meta().metrics().term);
         let answers = |node| core.links.peer_online(node);
         let written = match &registry.topology {
-            None => write_first_topology(core, &registry, term).await,
+            None => return,
             Some(topology) => {
                 let settings = core.placement.settings;
                 let input =
@@ -238,20 +238,6 @@ fn drop_final_failures(plan: &Plan) -> Vec<Operation> {
         _ => None,
     });
     shards.map(|shard| registry::set_move_request(shard, None)).collect()
-}
-
-/// Writes the topology of a cluster that was founded by a version without shards.
-async fn write_first_topology(
-    core: &Core,
-    registry: &Registry,
-    term: Term,
-) -> Result<(), ChangeError<Outdated>> {
-    let Some(topology) = single_shard(registry) else { return Ok(()) };
-    let mut operations = vec![registry::set_topology(&topology).map_err(|_| unencodable())?];
-    if registry.replication.is_none() {
-        operations.push(registry::set_replication(replication(registry)));
-    }
-    write(core, registry, term, operations).await
 }
 
 fn unencodable() -> ChangeError<Outdated> {

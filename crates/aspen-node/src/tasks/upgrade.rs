@@ -1,11 +1,10 @@
-//! Upgrade task: records what this node supports, notices downgrades, and finishes an upgrade when
-//! its time has come.
+//! Upgrade task: records what this node supports, and finishes an upgrade when its time has come.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{NodeId, runtime};
-use futures_util::future::join_all;
+use aspen_core::capability::Capabilities;
+use aspen_core::runtime;
 
 use crate::core::Core;
 use crate::peers::join::millis;
@@ -16,7 +15,7 @@ use crate::upgrade::{self, SupportRecord};
 /// How often to compare the registry with this node. Nothing is sent while they agree.
 const COMPARE_EVERY: Duration = Duration::from_millis(500);
 
-/// How often other nodes are asked for their version while an upgrade is unfinished.
+/// How often the leader tries to finish an upgrade that is due.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped.
@@ -28,7 +27,7 @@ pub(super) async fn run(core: Arc<Core>) {
         if registry.nodes.contains_key(&core.node) && core.meta().hears_leader() {
             record_support(&core, &registry).await;
             if runtime::now() >= ask_after && !upgrade::pending_here(&registry).is_empty() {
-                forget_downgraded(&core, &registry).await;
+                enable_baseline(&core, &registry).await;
                 finish_if_due(&core).await;
                 ask_after = runtime::now() + ASK_EVERY;
             }
@@ -42,28 +41,30 @@ async fn record_support(core: &Core, registry: &Registry) {
     // A restart or a changed setting is no upgrade, and does not postpone the finish.
     let same_build = known.filter(|known| known.build == build);
     let since_ms = same_build.map_or_else(runtime::unix_time_ms, |known| known.since_ms);
-    let record = SupportRecord {
-        since_ms: since_ms.max(core.upgrade.upgraded_ms().unwrap_or(0)),
-        finish_after_ms: core.upgrade.finish_after.map(millis),
-        build,
-    };
-    if known != Some(&record) {
-        write(core, core.node, Some(&record)).await;
+    let record =
+        SupportRecord { since_ms, finish_after_ms: core.upgrade.finish_after.map(millis), build };
+    if known != Some(&record)
+        && let Err(error) =
+            write_registry(core, registry::set_support(core.node, Some(&record))).await
+    {
+        tracing::debug!(%error, "failed to record capabilities; will retry");
     }
 }
 
-/// Removes the records of nodes that run a version before 0.1.2 again, so that the delay restarts
-/// with their next upgrade. The leader checks all members, and the others check the leader.
-async fn forget_downgraded(core: &Core, registry: &Registry) {
-    let leader = core.meta_leader();
-    let is_checked = |node: &&NodeId| leader == Some(core.node) || leader == Some(**node);
-    let checks = registry.support.keys().filter(is_checked).map(|node| async {
-        if upgrade::ask_build(core, *node).await == Some(None) {
-            tracing::info!(node = %*node, "node was downgraded");
-            write(core, *node, None).await;
-        }
-    });
-    join_all(checks).await;
+/// Tells nodes of the last release that the features which this one always uses are enabled.
+async fn enable_baseline(core: &Core, registry: &Registry) {
+    let decide = |current: &Registry| {
+        let enabled = current.enabled.union(&Capabilities::baseline());
+        Ok::<_, ()>(Vec::from_iter(
+            (enabled != current.enabled).then(|| registry::set_enabled(&enabled)),
+        ))
+    };
+    if core.leads_meta()
+        && decide(registry).is_ok_and(|change| !change.is_empty())
+        && let Err(error) = registry::change(&core.meta(), decide).await
+    {
+        tracing::debug!(%error, "failed to enable the baseline; will retry");
+    }
 }
 
 async fn finish_if_due(core: &Core) {
@@ -75,11 +76,5 @@ async fn finish_if_due(core: &Core) {
         && let Err(error) = upgrade::enable_pending(core, is_due).await
     {
         tracing::debug!(%error, "the upgrade cannot be finished yet");
-    }
-}
-
-async fn write(core: &Core, node: NodeId, record: Option<&SupportRecord>) {
-    if let Err(error) = write_registry(core, registry::set_support(node, record)).await {
-        tracing::debug!(%node, %error, "failed to record capabilities; will retry");
     }
 }

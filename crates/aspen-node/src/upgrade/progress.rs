@@ -8,13 +8,13 @@ use aspen_core::request::upgrade::{BuildInfo, MemberBuild, UpgradeStatus};
 
 use crate::registry::Registry;
 
-/// The members that responded, with their builds: `None` for versions before 0.1.2.
-pub(super) type Responses = BTreeMap<NodeId, Option<BuildInfo>>;
+/// The members that responded, with their builds.
+pub(super) type Responses = BTreeMap<NodeId, BuildInfo>;
 
 pub(super) fn progress(registry: &Registry, responses: &Responses) -> UpgradeStatus {
     let member = |node: &NodeId| {
         let recorded = || registry.support.get(node).map(|record| record.build.clone());
-        let build = responses.get(node).cloned().unwrap_or_else(recorded);
+        let build = responses.get(node).cloned().or_else(recorded);
         MemberBuild { node: *node, is_online: responses.contains_key(node), build }
     };
     let members: Vec<MemberBuild> = registry.nodes.keys().map(member).collect();
@@ -34,13 +34,12 @@ pub(super) fn progress(registry: &Registry, responses: &Responses) -> UpgradeSta
 
 fn obstacle(member: &MemberBuild, all: &Capabilities, is_pending: bool) -> Option<String> {
     let MemberBuild { node, is_online, build } = member;
-    if !is_online {
+    let Some(build) = build.as_ref().filter(|_| *is_online) else {
         return is_pending.then(|| format!("node {node} is offline: start it or remove it"));
-    }
-    let lacking = lacking(build.as_ref(), all);
-    let version = build.as_ref().map_or("0.1.1 or older", |build| &build.version);
-    let lacks = if build.is_some() { format!(" without {lacking}") } else { String::new() };
-    (!lacking.is_empty()).then(|| format!("node {node} runs {version}{lacks}: upgrade it"))
+    };
+    let (version, lacking) = (&build.version, all.without(&build.capabilities));
+    (!lacking.is_empty())
+        .then(|| format!("node {node} runs {version} without {lacking}: upgrade it"))
 }
 
 /// Returns when the upgrade finishes automatically, going by the members' records.
@@ -91,7 +90,7 @@ mod tests {
             let (since_ms, finish_after_ms) = (id.get() * 10, Some(100));
             let record = SupportRecord { build: build(&["a"]), since_ms, finish_after_ms };
             registry.support.insert(id, record);
-            responses.insert(id, Some(build(&["a"])));
+            responses.insert(id, build(&["a"]));
         }
         (registry, responses)
     }
@@ -112,9 +111,9 @@ mod tests {
     #[test]
     fn a_downgraded_node_blocks_the_upgrade_despite_its_record() {
         let (registry, mut responses) = upgraded();
-        responses.insert(SECOND, None);
+        responses.insert(SECOND, build(&[]));
         let status = progress(&registry, &responses);
-        assert_eq!(status.waiting_for, ["node 2 runs 0.1.1 or older: upgrade it"]);
+        assert_eq!(status.waiting_for, ["node 2 runs v0 without a: upgrade it"]);
         assert_eq!(status.finishes_at_ms, None);
     }
 
@@ -143,7 +142,7 @@ mod tests {
     fn the_newest_member_sets_the_target() {
         let (mut registry, mut responses) = upgraded();
         registry.support.get_mut(&SECOND).unwrap().build = build(&["a", "b"]);
-        responses.insert(SECOND, Some(build(&["a", "b"])));
+        responses.insert(SECOND, build(&["a", "b"]));
         let status = progress(&registry, &responses);
         assert_eq!(status.pending.to_string(), "a, b");
         assert_eq!(

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use aspen_core::{GroupId, NodeId};
+use aspen_storage::state::StateFormat;
 use aspen_storage::state::{SqliteStateMachine, StateOptions};
 use aspen_storage::{
     GroupLog, LogOptions, MemoryLogStore, MemoryStateMachine, RedbLogStore, StateMachine,
@@ -59,7 +60,13 @@ impl StoreBuilder<TypeConfig, LogAdapter, StateAdapter, TempDir> for OnDisk {
         let store =
             RedbLogStore::open(&dir.path().join("log.redb"), LogOptions::default()).unwrap();
         let options = StateOptions::default();
-        let state = SqliteStateMachine::open(dir.path(), GroupId::META, options).unwrap();
+        let state = SqliteStateMachine::open_in_format(
+            dir.path(),
+            GroupId::META,
+            options,
+            StateFormat::SortedRuns,
+        )
+        .unwrap();
         let (log, state) = adapters(store.group(GroupId::META), state, self.cache_bytes);
         Ok((dir, log, state))
     }

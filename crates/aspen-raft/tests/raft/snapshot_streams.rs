@@ -7,6 +7,7 @@ use std::time::Duration;
 use aspen_core::{ClusterController, Consistency, GroupRole, NodeId, runtime};
 use aspen_raft::RaftOptions;
 use aspen_storage::SqliteStateMachine;
+use aspen_storage::state::StateFormat;
 
 use crate::cluster::*;
 use crate::network::Verdict;
@@ -257,7 +258,13 @@ async fn dispute_during(kind: u8) {
     // A state in memory cannot be disputed.
     let directory = tempfile::tempdir().unwrap();
     let [one, two, lagging] = ["1", "2", "3"].map(|name| {
-        SqliteStateMachine::open(&directory.path().join(name), GROUP, Default::default()).unwrap()
+        SqliteStateMachine::open_in_format(
+            &directory.path().join(name),
+            GROUP,
+            Default::default(),
+            StateFormat::SortedRuns,
+        )
+        .unwrap()
     });
     let mut cluster = Cluster::new(3, options()).await;
     for id in cluster.ids() {
@@ -294,7 +301,13 @@ async fn dispute_during(kind: u8) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_is_kept_while_a_file_of_the_state_is_missing() {
     let directory = tempfile::tempdir().unwrap();
-    let state = SqliteStateMachine::open(directory.path(), GROUP, Default::default()).unwrap();
+    let state = SqliteStateMachine::open_in_format(
+        directory.path(),
+        GROUP,
+        Default::default(),
+        StateFormat::SortedRuns,
+    )
+    .unwrap();
     let mut cluster = Cluster::new(1, RaftOptions { log_bytes_kept: 100_000, ..options() }).await;
     cluster.stop(1).await;
     cluster.start_with(1, Some(state)).await;

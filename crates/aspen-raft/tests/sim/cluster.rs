@@ -12,6 +12,7 @@ use aspen_core::{
     WriteError, runtime,
 };
 use aspen_raft::{Group, RaftHost, RaftOptions};
+use aspen_storage::state::StateFormat;
 use aspen_storage::{
     GroupLog, LogOptions, MemoryDisk, MemoryLogStore, MemoryStateMachine, RedbLogStore,
     SqliteStateMachine, StateMachine, StateOptions,
@@ -59,7 +60,13 @@ impl Media {
             Self::Real { log, dir } => {
                 let log = RedbLogStore::open_on(log.mount(), LogOptions::default()).unwrap();
                 let options = StateOptions { flush_interval_ms: 700, ..StateOptions::default() };
-                let state = SqliteStateMachine::open(dir, GROUP, options).unwrap();
+                let state = SqliteStateMachine::open_in_format(
+                    dir,
+                    GROUP,
+                    options,
+                    StateFormat::SortedRuns,
+                )
+                .unwrap();
                 (log.group(GROUP), state)
             }
         }

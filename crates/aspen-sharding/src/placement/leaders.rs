@@ -6,29 +6,18 @@ use aspen_core::{NodeId, ShardId};
 
 use crate::{ShardPlacement, Topology};
 
-/// The replica that should lead each shard, so that no node leads two shards more than another
-/// that could take one of them. It follows from the topology alone, so the leaders of all groups
-/// agree on it without asking each other.
+/// The replica that should lead each shard, as evenly as the placement allows. It follows from the
+/// topology alone, so the leaders of all groups agree on it without asking each other.
 ///
 /// A single shard has no preferred leader: there is nothing to spread.
 pub fn preferred_leaders(topology: &Topology) -> BTreeMap<ShardId, NodeId> {
-    choose(topology, |_| ())
-}
-
-/// Like [`preferred_leaders`], but as even as the placement allows. All nodes must use the same one
-/// of the two, or they would hand the lead back and forth.
-pub fn optimal_leaders(topology: &Topology) -> BTreeMap<ShardId, NodeId> {
-    choose(topology, |leaders| leaders.follow_chains())
-}
-
-fn choose(topology: &Topology, improve: fn(&mut Leaders<'_>)) -> BTreeMap<ShardId, NodeId> {
     let shards = topology.shards();
     if shards.len() == 1 {
         return BTreeMap::new();
     }
     let mut leaders = Leaders::new(shards, |_| None);
     leaders.even_out();
-    improve(&mut leaders);
+    leaders.follow_chains();
     leaders.by_shard()
 }
 

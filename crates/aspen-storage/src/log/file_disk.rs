@@ -1,4 +1,4 @@
-//! The log's file as a [`LogDisk`], and the upgrade of a file that has no journal.
+//! The log's file as a [`LogDisk`].
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
@@ -6,17 +6,10 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use redb::StorageBackend;
-
-use super::journal::Journal;
 use super::reserve::Reserve;
 use super::{LogDisk, LogError};
 use crate::own_files::{absolute, free_bytes, reserve_standard_streams};
-use crate::sync_mark::{SyncMark, copy_in_parts};
-
-/// The first bytes of redb's files. The log of an earlier version is such a file, without a
-/// journal.
-const REDB_MAGIC: [u8; 9] = *b"redb\x1a\x0a\xa9\x0d\x0a";
+use crate::sync_mark::SyncMark;
 
 /// A file that no other process has open.
 pub(super) struct FileDisk {
@@ -27,35 +20,15 @@ pub(super) struct FileDisk {
 }
 
 impl FileDisk {
-    /// Opens or creates the file; a new one gets a journal of about `journal_bytes` bytes.
+    /// Opens or creates the file.
     ///
     /// # Errors
     /// [`LogError::Incompatible`] when another process has it; those of the file system.
-    pub(super) fn open(path: &Path, journal_bytes: usize) -> Result<Arc<Self>, LogError> {
-        let path = &absolute(path);
-        let building = path.with_extension("new");
-        match std::fs::remove_file(&building) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-            _ => {}
-        }
-        let disk = Self::locked(path)?;
-        let directory = &disk.directory;
+    pub(super) fn open(path: &Path) -> Result<Arc<Self>, LogError> {
+        let disk = Self::locked(&absolute(path))?;
         // Also for an existing file, because the sync after its creation may have failed.
-        File::open(directory).and_then(|directory| directory.sync_all())?;
-        let mut magic = REDB_MAGIC;
-        let is_redb_file = disk.read(0, &mut magic).is_ok() && magic == REDB_MAGIC;
-        if !is_redb_file {
-            return Ok(Arc::new(disk));
-        }
-        tracing::info!(path = %path.display(), "adding a journal to the log");
-        let upgraded = Self::locked(&building)?;
-        let upgraded = Arc::new(upgraded);
-        let mut journal = Journal::open(upgraded.clone(), journal_bytes)?;
-        disk.copy_to(&journal.redb_region())?;
-        journal.seal()?;
-        std::fs::rename(&building, path)?;
-        File::open(directory).and_then(|directory| directory.sync_all())?;
-        Ok(upgraded)
+        File::open(&disk.directory)?.sync_all()?;
+        Ok(Arc::new(disk))
     }
 
     /// Holds `bytes` of disk space in a file beside the log's, if the disk allows that.
@@ -79,14 +52,6 @@ impl FileDisk {
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let directory = directory.unwrap_or(Path::new(".")).to_owned();
         Ok(Self { file, directory, mark: SyncMark::at(path), reserve: OnceLock::new() })
-    }
-
-    fn copy_to(&self, to: &impl StorageBackend) -> io::Result<()> {
-        let len_bytes = self.len_bytes()?;
-        to.set_len(len_bytes)?;
-        let read = |offset, part: &mut [u8]| self.read(offset, part);
-        copy_in_parts(len_bytes, read, |offset, part| Ok(to.write(offset, part)?))?;
-        Ok(to.sync_data()?)
     }
 }
 

@@ -57,7 +57,7 @@ impl RedbLogStore {
     /// [`LogError::Incompatible`] when another process holds the file or another version of the
     /// program wrote it, [`LogError::Corrupt`] when bytes fail a check, [`LogError::Io`].
     pub fn open(path: &Path, options: LogOptions) -> Result<Arc<Self>, LogError> {
-        let disk = FileDisk::open(path, options.journal_bytes);
+        let disk = FileDisk::open(path);
         disk.and_then(|disk| Self::open_on(disk, options)).map_err(|error| error.at(path))
     }
 
@@ -72,7 +72,7 @@ impl RedbLogStore {
         // redb rounds rows up to a power of two.
         let checkpoint_bytes = 2 * journal_bytes as u64;
         let options = LogOptions { disk_reserve_bytes: checkpoint_bytes, ..LogOptions::default() };
-        let opened = FileDisk::open(path, journal_bytes).and_then(|disk| {
+        let opened = FileDisk::open(path).and_then(|disk| {
             disk.keep_reserve(path, checkpoint_bytes + journal_bytes as u64);
             Self::open_on(disk, options)
         });

@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::changes::{Changes, ChangesRequest};
 use super::write_delays::WriteDelays;
-use super::{Checksums, DigestScan, LeaseFeed, LeaseTerms, StateError, StateFormat};
+use super::{DigestScan, LeaseFeed, LeaseTerms, StateError};
 
 /// A place in the log, with consensus' own encoding of it (term and leader inside).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -386,26 +386,9 @@ pub trait StateMachine: Send + Sync + 'static {
         StateSize::default()
     }
 
-    /// Returns whether the state's files have checksums; `None` if it has no such files.
-    fn checksums(&self) -> Option<Checksums> {
-        None
-    }
-
-    /// Rewrites the state's files with checksums, atomically. It needs room for a second copy.
-    /// Reads continue meanwhile, and so do writes until the memtable is full.
-    async fn add_checksums(&self) -> Result<(), StateError> {
-        Ok(())
-    }
-
-    /// Returns the format of the state's files; `None` if it has no such files.
-    fn format(&self) -> Option<StateFormat> {
-        None
-    }
-
-    /// Rewrites the state's files in `format` if theirs is older, as
-    /// [`add_checksums`](Self::add_checksums) does. Earlier releases may be unable to open them.
-    async fn migrate(&self, format: StateFormat) -> Result<(), StateError> {
-        if format == StateFormat::Plain { Ok(()) } else { self.add_checksums().await }
+    /// Returns whether [`StateMachine::begin_digest`] can work.
+    fn has_digest(&self) -> bool {
+        false
     }
 
     /// Starts a digest of everything applied so far. Nothing may be applied until it returns.

@@ -36,14 +36,11 @@ pub use writer::SnapshotWriter;
 
 pub(in crate::state) use lost_key::LostKey;
 
-/// The newest format that this program writes. It also reads format 1, which has no leases, format
-/// 2, which has no pins, format 3, which has no transactions over several shards, and format 4,
-/// which does not list what was applied of these.
+/// The format that this program writes.
 pub const SNAPSHOT_FORMAT: u32 = 5;
 
-/// The format of a snapshot that lists nothing of transactions over several shards. A node that is
-/// not upgraded yet can read it.
-pub(in crate::state) const FORMAT_WITHOUT_PARTS: u32 = 4;
+/// The format of release 0.1.0, which does not list the parts of cross-shard transactions.
+const OLDEST_FORMAT: u32 = 4;
 
 /// The floor of the list of parts after a snapshot that has none: those of its history are unknown.
 pub(in crate::state) fn parts_floor_of(header: &SnapshotHeader) -> Revision {

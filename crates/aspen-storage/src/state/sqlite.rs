@@ -53,7 +53,7 @@ use aspen_sql::local::QueryPermits;
 use tokio::sync::{mpsc, oneshot};
 
 pub use account::{DiskAccount, DiskCharge, Measurement};
-pub use body::format::{Checksums, STATE_FORMAT, StateFormat};
+pub use body::format::StateFormat;
 pub use body::integrity::{check_dir, check_state, clear_passed_damage, is_disputed};
 pub use body::stored_position::{StoredPosition, index_in_files, stored_position, stored_revision};
 pub use digest::{DigestScan, StateDigest};
@@ -62,6 +62,7 @@ pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions}
 pub use query::MemorySql;
 pub(crate) use query::Versions;
 pub use rebuild::StateRebuild;
+pub use rewrite::require_room_for_rewrite;
 
 use self::apply::applier::{Applier, ApplyJob};
 use self::core::StateCore;
@@ -88,45 +89,21 @@ impl SqliteStateMachine {
     /// Opens the state of `group` in a directory, creating it when there is none, and removes what
     /// interrupted steps left behind. Must run within the async runtime; blocks while it opens.
     ///
-    /// A new state gets the oldest format. Prefer [`SqliteStateMachine::open_in_format`].
+    /// A state of an older format is rewritten first, which needs room for a copy. A crash or a full
+    /// disk leaves it as it was.
     ///
     /// # Errors
     /// `Incompatible` when the directory is in use, belongs to another group or was written by a
-    /// newer program; `Corrupt` when the database is damaged.
-    pub fn open(
-        dir: &Path,
-        group: GroupId,
-        options: StateOptions,
-    ) -> Result<Arc<Self>, StateError> {
-        Self::open_with(dir, group, options, Checksums::Off)
-    }
-
-    /// Like [`SqliteStateMachine::open`], which creates a state without checksums. `checksums`
-    /// applies only to a new state; see [`add_checksums`](super::StateMachine::add_checksums).
-    ///
-    /// # Errors
-    /// As [`SqliteStateMachine::open`].
-    pub fn open_with(
-        dir: &Path,
-        group: GroupId,
-        options: StateOptions,
-        checksums: Checksums,
-    ) -> Result<Arc<Self>, StateError> {
-        Self::open_in_format(dir, group, options, checksums.into())
-    }
-
-    /// Like [`SqliteStateMachine::open`], but a new state gets `format`. An existing one keeps its
-    /// own until it is [migrated](super::StateMachine::migrate).
-    ///
-    /// # Errors
-    /// As [`SqliteStateMachine::open`].
+    /// newer program; `Corrupt` when the database is damaged; `DiskFull` when a rewrite has no room.
     pub fn open_in_format(
         dir: &Path,
         group: GroupId,
         options: StateOptions,
         format: StateFormat,
     ) -> Result<Arc<Self>, StateError> {
-        open::open(dir, group, options, format)
+        match format {
+            StateFormat::SortedRuns => open::open(dir, group, options),
+        }
     }
 
     fn new(

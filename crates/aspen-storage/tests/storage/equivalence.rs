@@ -69,11 +69,6 @@ fn sqlite_is_equal_to_the_model() {
 }
 
 #[test]
-fn sqlite_without_sorted_runs_is_equal_to_the_model() {
-    run::<Sqlite<false>>(32, 40);
-}
-
-#[test]
 #[ignore = "a soak test"]
 fn soak_sqlite_is_equal_to_the_model() {
     run::<Sqlite>(60, 120);

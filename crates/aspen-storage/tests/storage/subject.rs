@@ -40,22 +40,22 @@ impl Subject for Memory {
 }
 
 /// SQLite with the smallest head, so that reads find their keys on both sides of a flush.
-pub(crate) struct Sqlite<const HAS_RUNS: bool = true> {
+pub(crate) struct Sqlite {
     dir: PathBuf,
     machine: Arc<SqliteStateMachine>,
 }
 
-impl<const HAS_RUNS: bool> Sqlite<HAS_RUNS> {
+impl Sqlite {
     fn open(dir: PathBuf) -> Self {
         let options = StateOptions { head_bytes_max: HEAD_BYTES_MIN, ..StateOptions::default() };
-        let format = if HAS_RUNS { StateFormat::SortedRuns } else { StateFormat::Checksummed };
+        let format = StateFormat::SortedRuns;
         let machine =
             SqliteStateMachine::open_in_format(&dir, GroupId::META, options, format).unwrap();
         Self { dir, machine }
     }
 }
 
-impl<const HAS_RUNS: bool> Subject for Sqlite<HAS_RUNS> {
+impl Subject for Sqlite {
     fn create(dir: &Path) -> Self {
         Self::open(dir.to_owned())
     }

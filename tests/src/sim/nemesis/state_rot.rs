@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aspen_core::GroupId;
-use aspen_storage::state::Checksums;
 use madsim::rand::{Rng, thread_rng};
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +51,7 @@ impl StateRot {
         let node = machine.node;
         let replicas = cluster.replicas(group);
         let own = replicas.iter().find(|(id, _)| *id == node);
-        if own.is_none_or(|(_, replica)| replica.state().checksums() != Some(Checksums::On)) {
+        if own.is_none_or(|(_, replica)| !replica.state().has_digest()) {
             return;
         }
         drop(replicas);

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aspen_core::capability::Capability;
 use aspen_core::request::health::Ailment;
 use aspen_core::{GroupId, GroupMetrics, GroupRole, NodeId, NodeReport, NodeState, NodeStatus};
 
@@ -27,8 +26,7 @@ const GROUPS_NAMED_MAX: usize = 4;
 
 /// The findings of two looks at a cluster.
 pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Finding> {
-    let checks =
-        [majorities, leaders, versions, upgrade, restore, resize, clocks, zones, checksums];
+    let checks = [majorities, leaders, versions, upgrade, restore, resize, clocks, zones];
     let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
     findings.extend(voters(earlier, sample));
     findings.extend(sample.sick().map(sickness));
@@ -78,9 +76,6 @@ fn sickness((ailment, problem): (&Ailment, String)) -> Finding {
             "more are refused at the limit; keep fewer or for less time, or else raise the setting \
              that is named, or add shards or nodes if none is",
         ),
-        Ailment::MIGRATION_BLOCKED => {
-            ("migration_blocked", "the replica keeps serving; make room for a copy of its state")
-        }
         Ailment::SNAPSHOT_BLOCKED => {
             ("snapshot_blocked", "the replica cannot catch up; free up space or enlarge the disk")
         }
@@ -123,17 +118,6 @@ fn damage(sample: &ClusterSample) -> impl Iterator<Item = Finding> {
         Critical.of("disputed", problem, action)
     });
     quarantined.chain(disputed)
-}
-
-/// Before the upgrade is finished, its own finding covers these replicas.
-fn checksums(sample: &ClusterSample) -> Option<Finding> {
-    sample.upgrade.as_ref().filter(|status| status.enabled.contains(Capability::INTEGRITY))?;
-    let waiting = sample.integrity.iter().filter(|it| !it.without_checksums.is_empty());
-    let nodes: Vec<NodeId> = waiting.map(|it| it.node).collect();
-    let problem = format!("these nodes have replicas without checksums: {}", ids(&nodes));
-    let action = "they are rewritten one at a time; if this persists, start any nodes that are \
-                  down, and check the logs for a disk that has no room for a copy";
-    (!nodes.is_empty()).then(|| Note.of("no_checksums", problem, action))
 }
 
 pub(super) fn etcd_alarm((member, kind): (u64, i32)) -> Finding {

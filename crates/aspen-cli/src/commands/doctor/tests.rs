@@ -3,11 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use aspen_core::capability::Capabilities;
 use aspen_core::request::contention::ContendedKey;
-use aspen_core::request::integrity::NodeIntegrity;
-use aspen_core::request::upgrade::UpgradeStatus;
-use aspen_core::{GroupId, GroupRole, NodeId, NodeState};
+use aspen_core::{GroupRole, NodeId, NodeState};
 
 use super::*;
 use crate::cluster_sample::example::{ail, healthy, latencies};
@@ -94,30 +91,6 @@ fn each_fault_of_a_cluster_has_its_finding_and_exit_code() {
     for (fault, check, code) in faults {
         assert_eq!(judge(fault), (vec![check], code));
     }
-}
-
-#[test]
-fn replicas_without_checksums_are_noted_once_the_upgrade_is_finished() {
-    let findings = |enabled: Capabilities| {
-        judge(|sample| {
-            sample.upgrade = Some(UpgradeStatus {
-                enabled: enabled.clone(),
-                pending: Capabilities::default(),
-                members: Vec::new(),
-                waiting_for: Vec::new(),
-                finishes_at_ms: None,
-                is_finishing: false,
-            });
-            sample.integrity = vec![NodeIntegrity {
-                node: NodeId::new(2),
-                quarantined: Vec::new(),
-                without_checksums: vec![GroupId::META],
-                disputed: Vec::new(),
-            }];
-        })
-    };
-    assert_eq!(findings(Capabilities::default()), (vec![], 0));
-    assert_eq!(findings(["integrity"].into_iter().collect()), (vec!["no_checksums"], 0));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use aspen_core::{GroupId, NodeId, ShardId};
 use proptest::prelude::*;
 
 use super::world::*;
-use crate::placement::{balance_leaders, optimal_leaders, preferred_leaders};
+use crate::placement::{balance_leaders, preferred_leaders};
 use crate::{Epoch, ShardCount, ShardPlacement, ShardState, Topology};
 
 fn loads(leaders: &BTreeMap<ShardId, NodeId>) -> BTreeMap<NodeId, usize> {
@@ -58,15 +58,12 @@ fn a_chain_of_handovers_evens_out_what_single_ones_cannot() {
         replicas: nodes.map(NodeId::new).into(),
         state: ShardState::Active,
     };
-    let mut uneven = 0;
     for first in 0..replicas.len() {
         let rotated = replicas.into_iter().cycle().skip(first);
         let shards = ShardCount::new(5).unwrap().shards().zip(rotated).map(placement);
         let topology = Topology::new(Epoch::FIRST, shards.collect()).unwrap();
-        uneven += usize::from(preferred_loads(&topology).len() < 5);
-        assert_eq!(loads(&optimal_leaders(&topology)).len(), 5);
+        assert_eq!(preferred_loads(&topology).len(), 5);
     }
-    assert!(uneven > 0);
 }
 
 #[test]

@@ -23,8 +23,7 @@ pub struct SnapshotHeader {
     pub lease_grants: u64,
 }
 
-/// The encoded form: fields by position, so new ones need a new format version. In format 1 it is
-/// all; since format 2, `lease_grants` follows.
+/// The encoded form: fields by position, so new ones need a new format version.
 #[derive(Serialize, Deserialize)]
 struct Encoded {
     group: GroupId,
@@ -33,6 +32,7 @@ struct Encoded {
     revision: Revision,
     horizon: Revision,
     clock_ms: u64,
+    lease_grants: u64,
 }
 
 impl SnapshotHeader {
@@ -46,18 +46,14 @@ impl SnapshotHeader {
             revision: self.revision,
             horizon: self.horizon,
             clock_ms: self.clock_ms,
+            lease_grants: self.lease_grants,
         };
-        codec::encode(&(encoded, self.lease_grants))
-            .map_err(|error| StateError::Io(error.to_string()))
+        codec::encode(&encoded).map_err(|error| StateError::Io(error.to_string()))
     }
 
-    pub(super) fn decode(bytes: &[u8], format: u32) -> Result<Self, StateError> {
-        let decoded: Result<(Encoded, u64), _> = match format {
-            1 => codec::decode(bytes).map(|encoded| (encoded, 0)),
-            _ => codec::decode(bytes),
-        };
-        let (encoded, lease_grants) =
-            decoded.map_err(|error| StateError::Corrupt(format!("snapshot header: {error}")))?;
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, StateError> {
+        let malformed = |error| StateError::Corrupt(format!("snapshot header: {error}"));
+        let encoded: Encoded = codec::decode(bytes).map_err(malformed)?;
         let join = |(index, marker)| Position { index, marker };
         let applied = AppliedState {
             position: encoded.position.map(join),
@@ -69,7 +65,7 @@ impl SnapshotHeader {
             revision: encoded.revision,
             horizon: encoded.horizon,
             clock_ms: encoded.clock_ms,
-            lease_grants,
+            lease_grants: encoded.lease_grants,
         })
     }
 }

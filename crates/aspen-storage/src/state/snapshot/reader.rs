@@ -5,7 +5,7 @@ use std::io::{BufReader, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use super::{
-    MAGIC, SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_FORMAT, SNAPSHOT_HEADER_BYTES_MAX,
+    MAGIC, OLDEST_FORMAT, SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_FORMAT, SNAPSHOT_HEADER_BYTES_MAX,
     SNAPSHOT_ROW_BYTES_MAX, SnapshotHeader,
 };
 use crate::state::error::from_io;
@@ -16,7 +16,6 @@ use crate::state::{SnapshotFile, StateError};
 pub struct SnapshotReader {
     file: BufReader<File>,
     path: PathBuf,
-    format: u32,
     header: SnapshotHeader,
     len_bytes: u64,
     digest: blake3::Hasher,
@@ -38,11 +37,10 @@ impl SnapshotReader {
         let len_bytes = file.metadata().map_err(|error| from_io(path, &error))?.len();
         let mut file = BufReader::with_capacity(128 * 1024, file);
         let mut digest = blake3::Hasher::new();
-        let (format, header) = read_header(&mut file, path, &mut digest)?;
+        let header = read_header(&mut file, path, &mut digest)?;
         Ok(Self {
             file,
             path: path.to_owned(),
-            format,
             header,
             len_bytes,
             digest,
@@ -68,11 +66,6 @@ impl SnapshotReader {
     /// What the snapshot covers.
     pub fn header(&self) -> &SnapshotHeader {
         &self.header
-    }
-
-    /// The format of its rows.
-    pub fn format(&self) -> u32 {
-        self.format
     }
 
     /// The file as consensus refers to it. The blocks are not checked for this.
@@ -191,7 +184,7 @@ fn read_header(
     file: &mut impl Read,
     path: &Path,
     digest: &mut blake3::Hasher,
-) -> Result<(u32, SnapshotHeader), StateError> {
+) -> Result<SnapshotHeader, StateError> {
     let mut fixed = [0; 16];
     read_exact(file, path, &mut fixed)?;
     if fixed[..8] != MAGIC[..] {
@@ -200,9 +193,10 @@ fn read_header(
     let word =
         |at: usize| u32::from_le_bytes([fixed[at], fixed[at + 1], fixed[at + 2], fixed[at + 3]]);
     let (format, len) = (word(8), word(12) as usize);
-    if format == 0 || format > SNAPSHOT_FORMAT {
+    if !(OLDEST_FORMAT..=SNAPSHOT_FORMAT).contains(&format) {
         return Err(StateError::Incompatible(format!(
-            "snapshot {} has format {format}; this program reads up to format {SNAPSHOT_FORMAT}",
+            "snapshot {} has format {format}; this program reads \
+             {OLDEST_FORMAT} to {SNAPSHOT_FORMAT}",
             path.display()
         )));
     }
@@ -220,7 +214,7 @@ fn read_header(
         return Err(corrupt(path, "the header's CRC32 does not match"));
     }
     digest.update(&fixed).update(&encoded).update(&crc);
-    SnapshotHeader::decode(&encoded, format).map(|header| (format, header))
+    SnapshotHeader::decode(&encoded)
 }
 
 fn read_exact(file: &mut impl Read, path: &Path, bytes: &mut [u8]) -> Result<(), StateError> {

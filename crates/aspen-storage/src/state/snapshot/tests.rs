@@ -114,13 +114,24 @@ fn the_bytes_of_a_file_are_pinned() {
     let mut writer = SnapshotWriter::create(&path, &header()).unwrap();
     writer.row(b"row").unwrap();
     writer.finish().unwrap();
-    let bytes: String =
-        std::fs::read(&path).unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
     let header = "415350454e534e50 04000000 1f000000 00 0107067465726d2033 0107067465726d2033
                   076d656d62657273 29 04 63 05 17e2436d";
     let block = "07000000 08000000 ad7beb83 7003000000726f77";
     let end = "00000000 0100000000000000
                f589d3fc5f69a71fb1fe85effe47e2ae0dca4a3a07999658a51413a5dd462ce2";
-    let expected: String = [header, block, end].concat().split_whitespace().collect();
-    assert_eq!(bytes, expected);
+    let hex: String = [header, block, end].concat().split_whitespace().collect();
+    let byte = |at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16).unwrap();
+    let mut bytes: Vec<u8> = (0..hex.len() / 2).map(byte).collect();
+    let written = std::fs::read(&path).unwrap();
+
+    // These are of format 4. Format 5 differs only in its rows.
+    std::fs::write(&path, &bytes).unwrap();
+    SnapshotReader::verify(&path).unwrap();
+    let (crc_at, digest_at) = (16 + 0x1f, bytes.len() - 32);
+    bytes[8] = 5;
+    let crc = crc32fast::hash(&bytes[..crc_at]);
+    bytes[crc_at..crc_at + 4].copy_from_slice(&crc.to_le_bytes());
+    let digest = blake3::hash(&bytes[..digest_at]);
+    bytes[digest_at..].copy_from_slice(digest.as_bytes());
+    assert_eq!(written, bytes);
 }

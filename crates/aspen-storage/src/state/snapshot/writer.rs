@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use super::{
-    FORMAT_WITHOUT_PARTS, MAGIC, SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_HEADER_BYTES_MAX,
+    MAGIC, SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_FORMAT, SNAPSHOT_HEADER_BYTES_MAX,
     SNAPSHOT_ROW_BYTES_MAX, SnapshotHeader,
 };
 use crate::own_files::{create_file, require_room_above_reserve};
@@ -46,15 +46,6 @@ impl SnapshotWriter {
     /// # Errors
     /// When the disk is full or the file system fails.
     pub fn create(path: &Path, header: &SnapshotHeader) -> Result<Self, StateError> {
-        Self::create_in_format(path, header, FORMAT_WITHOUT_PARTS)
-    }
-
-    /// [`SnapshotWriter::create`] in one of the formats that a reader knows.
-    pub(in crate::state) fn create_in_format(
-        path: &Path,
-        header: &SnapshotHeader,
-        format: u32,
-    ) -> Result<Self, StateError> {
         let partial = partial_path(path);
         let file = create_file(&partial).map_err(|error| from_io(&partial, &error))?;
         let mut writer = Self {
@@ -68,7 +59,7 @@ impl SnapshotWriter {
             rows: 0,
             len_bytes: 0,
         };
-        writer.header(header, format)?;
+        writer.header(header)?;
         Ok(writer)
     }
 
@@ -109,14 +100,14 @@ impl SnapshotWriter {
         Ok(SnapshotFile { path: self.path, len_bytes: self.len_bytes, applied: self.applied })
     }
 
-    fn header(&mut self, header: &SnapshotHeader, format: u32) -> Result<(), StateError> {
+    fn header(&mut self, header: &SnapshotHeader) -> Result<(), StateError> {
         let encoded = header.encode()?;
         let len = u32::try_from(encoded.len())
             .ok()
             .filter(|_| encoded.len() <= SNAPSHOT_HEADER_BYTES_MAX)
             .ok_or_else(|| StateError::Io(format!("snapshot header of {} bytes", encoded.len())))?;
         let mut bytes = MAGIC.to_vec();
-        bytes.extend_from_slice(&format.to_le_bytes());
+        bytes.extend_from_slice(&SNAPSHOT_FORMAT.to_le_bytes());
         bytes.extend_from_slice(&len.to_le_bytes());
         bytes.extend_from_slice(&encoded);
         bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());

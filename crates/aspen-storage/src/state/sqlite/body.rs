@@ -13,4 +13,3 @@ pub(crate) mod schema;
 pub(crate) mod sql;
 pub(crate) mod stored_position;
 pub(crate) mod transaction_rows;
-pub(crate) mod upgrade;

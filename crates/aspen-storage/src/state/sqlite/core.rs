@@ -12,8 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
 use super::apply::applier::Applier;
-use super::body::format::StateFormat;
-use super::body::keys::KeyLayout;
+use super::body::keys::KeyRuns;
 use super::close::OpenConnections;
 use super::digest::PendingDigest;
 use super::files::Files;
@@ -67,8 +66,6 @@ pub(super) struct StateCore {
     pub(super) disk_waits: DiskWaits,
     /// Held while this state machine owns the directory. Dropped after the applier.
     pub(super) lock: Mutex<Option<File>>,
-    /// The body's format, which the next generation inherits.
-    pub(super) format: Mutex<StateFormat>,
     pub(super) flush_queue: OnceLock<mpsc::WeakSender<FlushJob>>,
     /// Whether the body comes from a snapshot, and no comparison has confirmed it.
     pub(super) is_copy: AtomicBool,
@@ -107,7 +104,7 @@ impl FlushFailures {
 pub(super) struct BodyFile {
     pub(super) generation: u64,
     pub(super) path: PathBuf,
-    pub(super) keys: KeyLayout,
+    pub(super) keys: KeyRuns,
 }
 
 impl StateCore {
@@ -145,10 +142,6 @@ impl StateCore {
     pub(super) fn why_stopped(&self) -> StateError {
         let running = self.check_sound().and_then(|()| self.applier.lock().check_running());
         running.err().unwrap_or_else(|| StateError::Stopped("closed".to_owned()))
-    }
-
-    pub(super) fn format(&self) -> StateFormat {
-        *self.format.lock()
     }
 
     pub(super) fn check_sound(&self) -> Result<(), StateError> {

@@ -12,7 +12,7 @@ use rusqlite::{Connection, Row, params_from_iter};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::body::keys::KeyLayout;
+use super::body::keys::{KeyRuns, undo_value_sql};
 use super::body::registers::load_sessions;
 use super::body::sql::from_sql;
 use super::close::ConnectionPermit;
@@ -96,7 +96,7 @@ const SECTIONS: &[Section] = &[
 ];
 
 impl Section {
-    fn query(&self, horizon: i64, value: &str, resumes: bool) -> String {
+    fn query(&self, horizon: i64, resumes: bool) -> String {
         let Self { table, columns, filter, .. } = self;
         let (key, places) = (self.key.join(", "), vec!["?"; self.key.len()].join(", "));
         let after = if resumes { format!("({key}) > ({places})") } else { "1".to_owned() };
@@ -107,7 +107,10 @@ impl Section {
         .replace("$horizon", &horizon.to_string())
         .replace(
             "$value",
-            &format!("coalesce({value}, (SELECT value FROM large_value WHERE id = large))"),
+            &format!(
+                "coalesce({}, (SELECT value FROM large_value WHERE id = large))",
+                undo_value_sql()
+            ),
         )
     }
 }
@@ -117,8 +120,6 @@ pub(super) struct Scanner {
     connection: Connection,
     _permit: ConnectionPermit,
     horizon: i64,
-    /// The SQL for the column `value`.
-    value: String,
     sections: &'static [Section],
     /// The key of the last row that was hashed in the first section.
     after: Vec<Value>,
@@ -171,18 +172,8 @@ impl Scanner {
         let horizon = connection.query_row("SELECT horizon FROM register", [], |row| row.get(0));
         let horizon = horizon.map_err(from_sql)?;
         // The state's cache would hide damage of the file.
-        let keys = KeyLayout::new(core.format());
-        keys.expose(&connection).map_err(from_sql)?;
-        let value = keys.undo_value_sql();
-        Ok(Self {
-            connection,
-            _permit,
-            horizon,
-            value,
-            sections: SECTIONS,
-            after: Vec::new(),
-            sum: 0,
-        })
+        KeyRuns::new().expose(&connection).map_err(from_sql)?;
+        Ok(Self { connection, _permit, horizon, sections: SECTIONS, after: Vec::new(), sum: 0 })
     }
 
     fn step(&mut self) -> Result<Option<StateDigest>, StateError> {
@@ -204,7 +195,7 @@ impl Scanner {
 
     /// Returns whether the section is finished.
     fn scan(&mut self, section: &Section, bytes: &mut usize) -> rusqlite::Result<bool> {
-        let query = section.query(self.horizon, &self.value, !self.after.is_empty());
+        let query = section.query(self.horizon, !self.after.is_empty());
         let mut select = self.connection.prepare_cached(&query)?;
         let columns = section.key.len()..select.column_count();
         let mut rows = select.query(params_from_iter(&self.after))?;

@@ -21,8 +21,7 @@ use super::flush::throttle;
 use super::read::pool::ReadJob;
 use super::read::reader::is_put_off;
 use super::{
-    Checksums, DigestScan, DiskAccount, SqliteStateMachine, StateFormat, apply, body, broken_task,
-    snapshot, stopped,
+    DigestScan, DiskAccount, SqliteStateMachine, apply, body, broken_task, snapshot, stopped,
 };
 use crate::state::{
     AppliedState, Changes, ChangesRequest, CopyId, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
@@ -347,21 +346,8 @@ impl StateMachine for SqliteStateMachine {
         *self.core.size.lock()
     }
 
-    fn checksums(&self) -> Option<Checksums> {
-        Some(self.core.format().checksums())
-    }
-
-    async fn add_checksums(&self) -> Result<(), StateError> {
-        self.migrate(StateFormat::Checksummed).await
-    }
-
-    fn format(&self) -> Option<StateFormat> {
-        Some(self.core.format())
-    }
-
-    async fn migrate(&self, format: StateFormat) -> Result<(), StateError> {
-        let _one = self.snapshots.lock().await;
-        self.ask_flush(|reply| FlushJob::Migrate(format, reply)).await
+    fn has_digest(&self) -> bool {
+        true
     }
 
     async fn begin_digest(&self) -> Result<DigestScan, StateError> {

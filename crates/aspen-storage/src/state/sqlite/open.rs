@@ -11,11 +11,9 @@ use rusqlite::Connection;
 use tokio::sync::mpsc;
 
 use super::apply::applier::{self, Applier};
-use super::body::ended_leases;
-use super::body::format::StateFormat;
+use super::body::format::STATE_FORMAT;
 use super::body::registers::Registers;
 use super::body::schema::{self, Role, foreign};
-use super::body::upgrade::upgrade;
 use super::close::OpenConnections;
 use super::compaction::vacuum::size_of_body;
 use super::core::{FlushProgress, StateCore};
@@ -29,6 +27,7 @@ use super::flush::{stuck_checkpoint, timer};
 use super::head::layers::Head;
 use super::read::disk_waits::DiskWaits;
 use super::read::pool::ReadPool;
+use super::rewrite::{require_room_for_rewrite, rewrite};
 use super::snapshot::install::{finish, group_state};
 use super::{SqliteStateMachine, StateOptions};
 use crate::state::error::{from_io, sync_parent};
@@ -51,20 +50,27 @@ pub(super) fn open(
     dir: &Path,
     group: GroupId,
     options: StateOptions,
-    format: StateFormat,
 ) -> Result<Arc<SqliteStateMachine>, StateError> {
     options.validate()?;
     let files = Files::new(dir);
     files.create()?;
     let lock = files.lock(LOCK_TRIES)?;
     files.check_damage()?;
-    let generation = existing_or_new(&files, group, format)?;
-    files.clean(generation)?;
-    files.ensure_synced(generation)?;
-    let snapshot = files.newest_snapshot()?;
-    let path = files.database(generation);
-    let database_lock = DatabaseLock::acquire(&path)?;
-    let (writer, registers, format) = open_database(&path, group, &options)?;
+    let (generation, database_lock, writer) = loop {
+        let generation = existing_or_new(&files, group)?;
+        files.clean(generation)?;
+        files.ensure_synced(generation)?;
+        let database_lock = DatabaseLock::acquire(&files.database(generation))?;
+        let (writer, format) = open_database(&files.database(generation), group, &options)?;
+        if format == STATE_FORMAT {
+            break (generation, database_lock, writer);
+        }
+        drop(writer);
+        require_room_for_rewrite(dir)?;
+        rewrite(&files, generation, group, format)?;
+    };
+    let (snapshot, path) = (files.newest_snapshot()?, files.database(generation));
+    let registers = Registers::load(&writer).map_err(|error| explain(&path, error))?;
     stuck_checkpoint::finish(&writer, &path, database_lock.file(), || files.free_bytes())?;
     let reader = schema::open(&path, Role::Reader, &options)?;
     files.held.hold_database(&path, database_lock)?;
@@ -77,7 +83,7 @@ pub(super) fn open(
     let applier = Applier::new(group_state, registers.applied.clone(), reader);
     let revisions = watch::Sender::new(registers.revision);
     let prepared = AtomicUsize::new(locks.len());
-    let head = Head::new(registers, locks, generation, format, (&options).into());
+    let head = Head::new(registers, locks, generation, (&options).into());
     let core = Arc::new(StateCore {
         group,
         limits: Mutex::new((&options).into()),
@@ -108,7 +114,6 @@ pub(super) fn open(
         pool_connections: 0.into(),
         disk_waits: DiskWaits::default(),
         lock: Mutex::new(Some(lock)),
-        format: Mutex::new(format),
         flush_queue: OnceLock::new(),
         damage: OnceLock::new(),
     });
@@ -117,7 +122,7 @@ pub(super) fn open(
     start(core, writer)
 }
 
-fn existing_or_new(files: &Files, group: GroupId, format: StateFormat) -> Result<u64, StateError> {
+fn existing_or_new(files: &Files, group: GroupId) -> Result<u64, StateError> {
     if let Some(generation) = files.generation()? {
         return Ok(generation);
     }
@@ -125,7 +130,7 @@ fn existing_or_new(files: &Files, group: GroupId, format: StateFormat) -> Result
     super::files::remove(&building)?;
     // A write-ahead log whose database was moved away would be replayed into the new one.
     files.remove_database(GENERATION_FIRST)?;
-    finish(schema::create(&building, group, format)?, &building)?;
+    finish(schema::create(&building, group)?, &building)?;
     FaultPoint::CreateSynced.reach();
     let path = files.database(GENERATION_FIRST);
     std::fs::rename(&building, &path).map_err(|error| from_io(&path, &error))?;
@@ -138,20 +143,20 @@ fn open_database(
     path: &Path,
     group: GroupId,
     options: &StateOptions,
-) -> Result<(Connection, Registers, StateFormat), StateError> {
-    let explain = |error| match error {
-        StateError::Corrupt(what) => foreign(path, &what),
-        other => other,
-    };
-    schema::check_log(path).map_err(explain)?;
-    let writer = schema::open(path, Role::Writer, options).map_err(explain)?;
-    // A state that turns out to be damaged keeps its files as they are.
+) -> Result<(Connection, u32), StateError> {
+    let open = schema::check_log(path).and_then(|()| schema::open(path, Role::Writer, options));
+    let writer = open.map_err(|error| explain(path, error))?;
+    // A state that turns out to be damaged or outdated keeps its files as they are.
     schema::keep_log_on_close(&writer);
     let format = schema::check_identity(&writer, path, Some(group))?;
-    upgrade(&writer, format)?;
-    ended_leases::ensure_table(&writer).map_err(explain)?;
-    let registers = Registers::load(&writer).map_err(explain)?;
-    Ok((writer, registers, StateFormat::of_number(format)))
+    Ok((writer, format))
+}
+
+fn explain(path: &Path, error: StateError) -> StateError {
+    match error {
+        StateError::Corrupt(what) => foreign(path, &what),
+        other => other,
+    }
 }
 
 fn start(core: Arc<StateCore>, writer: Connection) -> Result<Arc<SqliteStateMachine>, StateError> {

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use aspen_core::GroupId;
 
-use super::body::format::{Checksums, StateFormat};
 use super::files::{Files, LOCK_TRIES, remove};
 use super::snapshot::install::{became_disputed, load};
 use crate::state::error::{from_io, sync_parent};
@@ -47,20 +46,12 @@ impl StateRebuild {
     /// # Errors
     /// `Corrupt` if the snapshot is damaged, and `Stopped` if the state has become disputed since
     /// [`StateRebuild::begin`]. After any error the state can be rebuilt again.
-    pub fn install(&self, checksums: Checksums) -> Result<AppliedState, StateError> {
-        self.install_in_format(checksums.into())
-    }
-
-    /// Like [`StateRebuild::install`], in any format.
-    ///
-    /// # Errors
-    /// As [`StateRebuild::install`].
-    pub fn install_in_format(&self, format: StateFormat) -> Result<AppliedState, StateError> {
+    pub fn install(&self) -> Result<AppliedState, StateError> {
         let new = self.files.generation()?.map_or(1, |old| old + 1);
         let (building, path) = (self.files.building(new), self.files.database(new));
         // A write-ahead log whose database is missing would be replayed into the new one.
         self.files.remove_database(new)?;
-        let loaded = load(&building, &self.snapshot_path(), self.group, format);
+        let loaded = load(&building, &self.snapshot_path(), self.group);
         // A verdict that arrived as the state was closing is recorded late.
         let is_newly_disputed = !self.is_disputed && self.files.is_disputed();
         let loaded = if is_newly_disputed { Err(became_disputed()) } else { loaded };

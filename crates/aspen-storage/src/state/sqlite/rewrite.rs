@@ -1,114 +1,117 @@
-//! The migration of a state to a newer format: a copy into the next generation.
+//! The rewrite of a state of an older format: a copy into the next generation.
 //!
-//! As in the installation of a snapshot, a crash before the rename leaves the old file in use.
+//! The old files are only read, and a crash before the rename leaves them in use.
 
 use std::fs::File;
 use std::path::Path;
 
-use aspen_core::{KeyRange, ScanOrder};
+use aspen_core::GroupId;
 use rusqlite::Connection;
 
-use super::body::format::{Checksums, StateFormat};
+use super::body::format::{CHECKSUMS_FORMAT, OLDEST_FORMAT};
 use super::body::integrity::check_database;
-use super::body::key_state::Content;
-use super::body::keys::KeyLayout;
-use super::body::schema::{self, Role};
-use super::body::sql::from_sql;
-use super::core::StateCore;
-use super::files::remove;
-use super::snapshot::install::{finish, switch_generation};
+use super::body::key_state::{COLUMNS, Content, StoredVersion};
+use super::body::keys::KeyRuns;
+use super::body::schema::{self, foreign};
+use super::body::sql::{blob_of, from_sql};
+use super::checksums::wal;
+use super::files::{Files, remove};
+use super::snapshot::install::finish;
 use crate::early_writeback::GrowingFile;
 use crate::state::StateError;
-use crate::state::error::from_io;
+use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 
 const SHARED_TABLES: &str = "SELECT name FROM main.sqlite_schema WHERE type = 'table' \
     AND name != 'meta' AND name IN (SELECT name FROM old.sqlite_schema)";
 
-/// Runs on the flush thread, so the body does not change. The head stays valid on top of the copy.
-pub(super) fn migrate(
-    core: &StateCore,
-    writer: &mut Option<Connection>,
-    format: StateFormat,
-) -> Result<(), StateError> {
-    core.check_sound()?;
-    if writer.is_none() {
-        return Err(core.why_stopped());
-    }
-    if core.format() >= format {
-        return Ok(());
-    }
-    let old = core.body();
-    // Checksums would certify damage that is already there.
-    if core.format().checksums() == Checksums::Off
-        && let Some(fault) =
-            core.files.held.checked(|| check_database(&old.path))?.into_iter().next()
-    {
-        return Err(StateError::Corrupt(fault));
-    }
-    let building = core.files.building(old.generation + 1);
-    remove(&building)?;
-    let copied = core.files.held.checked(|| copy(core, &old.path, &building, format));
-    // The next open removes what this cannot.
-    copied.inspect_err(|_| drop(remove(&building)))?;
-    FaultPoint::InstallSynced.reach();
-    switch(core, writer, old.generation + 1, format)?;
-    if let Err(error) = core.files.remove_database(old.generation) {
-        tracing::warn!(%error, "replaced state could not be removed");
-    }
-    Ok(())
+/// Fails unless the disk has room for a copy of the state in a directory, if it has one. Blocks.
+///
+/// # Errors
+/// `DiskFull`, with what to do.
+#[doc(hidden)]
+pub fn require_room_for_rewrite(dir: &Path) -> Result<(), StateError> {
+    let files = Files::new(dir);
+    let Some(path) = files.generation()?.map(|it| files.database(it)) else { return Ok(()) };
+    let len = |path: &Path| path.metadata().map_or(0, |file| file.len());
+    let (needed, free) = (len(&path) + len(&wal::path_of(&path)), files.free_bytes());
+    let sizes = || format!("a copy needs about {needed} bytes, and {free} are free");
+    (needed <= free).ok_or_else(|| no_room(&path, &sizes()))
 }
 
-fn copy(
-    core: &StateCore,
-    source: &Path,
-    building: &Path,
-    format: StateFormat,
+fn no_room(path: &Path, detail: &str) -> StateError {
+    StateError::DiskFull(format!(
+        "{} has an older format and must be rewritten, but {detail}; it is unchanged, so free \
+         that space and start again",
+        path.display()
+    ))
+}
+
+/// Replaces a generation that is not open by the next one.
+pub(super) fn rewrite(
+    files: &Files,
+    generation: u64,
+    group: GroupId,
+    format: u32,
 ) -> Result<(), StateError> {
-    let target = schema::create(building, core.group, format)?;
+    let (old, building) = (files.database(generation), files.building(generation + 1));
+    tracing::info!(%group, format, "rewriting a state of an older format");
+    // Checksums would certify damage that is already there.
+    if format < CHECKSUMS_FORMAT
+        && let Some(fault) = check_database(&old)?.first()
+    {
+        return Err(foreign(&old, fault));
+    }
+    // The next open removes what this cannot.
+    let copied = copy(&old, &building, group, format).inspect_err(|_| drop(remove(&building)));
+    copied.map_err(|error| match error {
+        StateError::DiskFull(detail) => no_room(&old, &format!("the disk is full ({detail})")),
+        other => other,
+    })?;
+    // The replicas could not be compared first, so that is due now.
+    let upkeep = files.read_upkeep();
+    upkeep.forget_verified();
+    files.write_upkeep(&upkeep);
+    FaultPoint::InstallSynced.reach();
+    let new = files.database(generation + 1);
+    std::fs::rename(&building, &new).map_err(|error| from_io(&new, &error))?;
+    FaultPoint::InstallNamed.reach();
+    sync_parent(&new)?;
+    files.remove_database(generation)
+}
+
+fn copy(source: &Path, building: &Path, group: GroupId, format: u32) -> Result<(), StateError> {
+    let target = schema::create(building, group)?;
+    schema::keep_log_on_close(&target);
     // It outlives the connection, whose locks would end with it.
     let file = File::open(building).map_err(|error| from_io(building, &error))?;
-    let copy_tables = || {
-        target.execute("ATTACH CAST(? AS TEXT) AS old", [source.as_os_str().as_encoded_bytes()])?;
-        let mut names = target.prepare(SHARED_TABLES)?;
-        let names = names.query_map([], |row| row.get::<_, String>(0))?;
-        names.collect::<Result<Vec<_>, _>>()?.iter().try_for_each(|table| {
-            target.execute_batch(&format!("REPLACE INTO main.{table} SELECT * FROM old.{table}"))
-        })
-    };
-    copy_tables().map_err(from_sql)?;
-    if format == StateFormat::SortedRuns {
-        copy_keys(&target, GrowingFile::new(&file, building))?;
-    }
+    copy_tables(&target, source, format).map_err(from_sql)?;
+    copy_keys(&target, GrowingFile::new(&file, building))?;
     finish(target, building)
 }
 
-/// The new database has no table of keys, so the reader finds that of the old one.
+fn copy_tables(target: &Connection, source: &Path, format: u32) -> rusqlite::Result<()> {
+    target.execute("ATTACH CAST(? AS TEXT) AS old", [source.as_os_str().as_encoded_bytes()])?;
+    let mut names = target.prepare(SHARED_TABLES)?;
+    let names = names.query_map([], |row| row.get::<_, String>(0))?;
+    names.collect::<Result<Vec<_>, _>>()?.iter().try_for_each(|table| {
+        // See `schema::complete`.
+        let floor = if format == OLDEST_FORMAT && table == "register" { ", revision" } else { "" };
+        target.execute_batch(&format!("REPLACE INTO main.{table} SELECT *{floor} FROM old.{table}"))
+    })
+}
+
 fn copy_keys(target: &Connection, mut file: GrowingFile<'_>) -> Result<(), StateError> {
-    let mut runs = KeyLayout::new(StateFormat::SortedRuns).writer(target, 0)?;
-    let table = KeyLayout::Table.reader(target)?;
-    table.scan(&KeyRange::all(), ScanOrder::Forward, true, &mut |key, state| {
+    let mut runs = KeyRuns::new().writer(target, 0)?;
+    let select = target.prepare(&format!("SELECT key, {COLUMNS} FROM old.current ORDER BY key"));
+    let mut select = select.map_err(from_sql)?;
+    let mut rows = select.query([]).map_err(from_sql)?;
+    while let Some(row) = rows.next().map_err(from_sql)? {
+        let (key, state) = (blob_of(row, 0)?, StoredVersion::from_row(row, 1).map_err(from_sql)?);
         let value_bytes = if let Content::Inline(value) = &state.content { value.len() } else { 0 };
         file.note_written(key.len() + value_bytes)?;
         FaultPoint::InstallRow.reach();
-        runs.put(key, &state).map(|()| true)
-    })?;
+        runs.put(key, &state)?;
+    }
     runs.finish()
-}
-
-fn switch(
-    core: &StateCore,
-    writer: &mut Option<Connection>,
-    new: u64,
-    format: StateFormat,
-) -> Result<(), StateError> {
-    switch_generation(core, writer, new, |path, applier| {
-        let open = |role| schema::open(path, role, &core.options);
-        let (new_writer, reader) = (open(Role::Writer)?, open(Role::Reader)?);
-        let mut head = core.head.write();
-        (head.generation, head.keys) = (new, core.limits.lock().key_layout(format));
-        *core.format.lock() = format;
-        applier.reconnect(reader);
-        Ok(new_writer)
-    })
 }

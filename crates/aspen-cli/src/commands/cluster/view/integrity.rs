@@ -1,4 +1,4 @@
-//! Damaged replicas and missing checksums in `aspen cluster status`.
+//! Damaged replicas in `aspen cluster status`.
 
 use serde_json::{Value as Json, json};
 
@@ -10,9 +10,7 @@ pub(super) fn lines(sample: &ClusterSample) -> Vec<String> {
     let disputed = sample
         .disputed()
         .map(|group| format!("disputed: the replicas of {group} differ, and no majority agrees"));
-    let count = sample.replicas_without_checksums();
-    let unprotected = (count > 0).then(|| format!("replicas without checksums: {count}"));
-    quarantined.chain(disputed).chain(unprotected).collect()
+    quarantined.chain(disputed).collect()
 }
 
 pub(super) fn json(sample: &ClusterSample) -> Json {
@@ -30,6 +28,6 @@ pub(super) fn json(sample: &ClusterSample) -> Json {
     json!({
         "quarantined": quarantined.collect::<Vec<_>>(),
         "disputed": sample.disputed().map(|group| group.to_string()).collect::<Vec<_>>(),
-        "replicas_without_checksums": sample.replicas_without_checksums(),
+        "replicas_without_checksums": 0,
     })
 }

@@ -303,11 +303,6 @@ impl Applier {
         *self = Self::new(group, applied, body);
     }
 
-    /// Continues on a copy of the body.
-    pub(crate) fn reconnect(&mut self, body: Connection) {
-        self.connection = Some(body);
-    }
-
     /// Refuses all further entries.
     pub(crate) fn stop(&mut self, why: &str) {
         self.failed.get_or_insert_with(|| why.to_owned());

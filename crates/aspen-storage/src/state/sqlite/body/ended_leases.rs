@@ -1,7 +1,6 @@
 //! The TTLs of ended leases, which a backup of an earlier revision needs.
 //!
-//! The table is local to a replica and outside the format: snapshots leave it out, and older
-//! versions ignore it.
+//! The table is local to a replica: snapshots leave it out.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +14,7 @@ use crate::state::{PinTable, StateError};
 /// The `revision` of a row that the horizon has passed and that a pin still needs.
 const PINNED: i64 = -1;
 
-/// Creates the table unless it exists. `revision` is one at which the lease had ended.
-pub(crate) fn ensure_table(connection: &Connection) -> Result<(), StateError> {
-    let create = "
-        CREATE TABLE IF NOT EXISTS ended_lease (
-            lease INTEGER PRIMARY KEY, ttl_ms INTEGER NOT NULL, revision INTEGER NOT NULL);
-        CREATE INDEX IF NOT EXISTS ended_lease_revision ON ended_lease (revision);";
-    connection.execute_batch(create).map_err(from_sql)
-}
-
+/// `revision` is one at which the leases had ended.
 pub(crate) fn store(
     connection: &Connection,
     ttls_ms: &BTreeMap<LeaseId, u64>,

@@ -5,15 +5,14 @@ use std::path::Path;
 use aspen_core::{GroupId, LogIndex, Revision};
 use rusqlite::{Connection, OpenFlags};
 
-use super::format::StateFormat;
-use super::keys::KeyLayout;
+use super::format::STATE_FORMAT;
+use super::keys::{KeyRuns, undo_value_sql};
 use super::part_rows::load_parts;
 use super::registers::{Registers, load_sessions};
-use super::schema::{check_identity, check_log, keep_log_on_close};
+use super::schema::{check_identity, check_log, complete, keep_log_on_close};
 use super::sql::{from_sql, revision_in};
 use super::stored_position::index_in_files;
 use super::transaction_rows::load_transactions;
-use super::upgrade::{FORMAT_WITHOUT_CHECKSUMS, upgrade_in_transaction};
 use crate::state::sqlite::checksums::vfs;
 use crate::state::sqlite::files::{Files, LOCK_TRIES};
 use crate::state::{SnapshotReader, StateError};
@@ -110,10 +109,7 @@ pub(crate) fn check_database(path: &Path) -> Result<Vec<String>, StateError> {
         return Ok(faults);
     }
     let format = check_identity(&connection, path, None)?;
-    if format < FORMAT_WITHOUT_CHECKSUMS {
-        // Never committed: the connection is closed without it.
-        upgrade_in_transaction(&connection, format)?;
-    }
+    complete(&connection, format)?;
     connection.execute_batch("PRAGMA query_only = ON").map_err(from_sql)?;
     if let Err(error) = load_sessions(&connection) {
         faults.push(error.to_string());
@@ -124,15 +120,16 @@ pub(crate) fn check_database(path: &Path) -> Result<Vec<String>, StateError> {
     if let Err(error) = load_parts(&connection) {
         faults.push(error.to_string());
     }
-    let keys = KeyLayout::new(StateFormat::of_number(format));
-    if let Some(runs) = keys.runs() {
-        let verified = runs.snapshot(&connection).and_then(|it| it.reader(&connection).verify());
-        faults.extend(verified.map_err(from_sql)?);
+    let mut value = "value".to_owned();
+    if format == STATE_FORMAT {
+        let keys = KeyRuns::new();
+        faults.extend(keys.run_reader(&connection)?.verify().map_err(from_sql)?);
+        keys.expose(&connection).map_err(from_sql)?;
+        value = undo_value_sql();
     }
-    keys.expose(&connection).map_err(from_sql)?;
     let registers = Registers::load(&connection)?;
     for (sql, what) in INVARIANTS {
-        let sql = sql.replace("$value", &keys.undo_value_sql());
+        let sql = sql.replace("$value", &value);
         let found = find(&connection, &sql, registers.revision, registers.horizon)?;
         faults.extend(found.into_iter().map(|key| format!("{what}: {key}")));
     }

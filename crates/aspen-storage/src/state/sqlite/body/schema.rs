@@ -16,8 +16,8 @@
 //! | `part` | (revision, id) → the part of such a transaction that was applied here, encoded |
 //! | `large_value` | id → a value too long to live in a row |
 //!
-//! In format 7, `current` is no table, but is made of the sorted runs in `block`. An undo row may
-//! then hold the place of its value in a run, as an integer, instead of the value.
+//! `current` is no table, but is made of the sorted runs in `block`. An undo row may hold the
+//! place of its value in a run, as an integer, instead of the value.
 //!
 //! Long values have a table of their own, and rows refer to them by id. The id moves to `undo` with
 //! the row when the key changes, so a long value is written once.
@@ -34,14 +34,14 @@ use aspen_core::GroupId;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension};
 
-use super::format::{Checksums, STATE_FORMAT, StateFormat};
-use super::keys::KeyLayout;
+use super::format::{CHECKSUMS_FORMAT, OLDEST_FORMAT, STATE_FORMAT};
 use super::registers::{Registers, has_row};
 use super::sql::from_sql;
 use crate::error_text::with_advice;
 use crate::state::StateError;
 use crate::state::sqlite::checksums::{vfs, wal};
 use crate::state::sqlite::options::StateOptions;
+use crate::state::sqlite::runs::Runs;
 
 /// The program's version as stored beside the format, to name the program that wrote a newer one.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -84,6 +84,9 @@ const SCHEMA: &str = "
         lease INTEGER PRIMARY KEY, grant_number INTEGER NOT NULL, ttl_ms INTEGER NOT NULL);
     CREATE TABLE leased (
         lease INTEGER NOT NULL, key BLOB NOT NULL, PRIMARY KEY (lease, key)) WITHOUT ROWID;
+    CREATE TABLE ended_lease (
+        lease INTEGER PRIMARY KEY, ttl_ms INTEGER NOT NULL, revision INTEGER NOT NULL);
+    CREATE INDEX ended_lease_revision ON ended_lease (revision);
     CREATE TABLE undo (
         revision INTEGER NOT NULL, key BLOB NOT NULL, deletes INTEGER NOT NULL,
         mod_revision INTEGER NOT NULL, create_revision INTEGER NOT NULL, version INTEGER NOT NULL,
@@ -104,17 +107,16 @@ const SCHEMA: &str = "
 
 /// Creates an empty database in a file that does not exist yet, with the settings for loading it:
 /// nothing is durable or crash-safe until the file is synced and renamed.
-pub(crate) fn create(
-    path: &Path,
-    group: GroupId,
-    format: StateFormat,
-) -> Result<Connection, StateError> {
+pub(crate) fn create(path: &Path, group: GroupId) -> Result<Connection, StateError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE;
     let connection = vfs::connect(path, flags)?;
     connection.pragma_update(None, "page_size", 4096).map_err(from_sql)?;
-    if format.checksums() == Checksums::On {
-        vfs::enable_checksums(&connection)?;
-    }
+    vfs::enable_checksums(&connection)?;
+    initialize(&connection, group).map(|()| connection)
+}
+
+/// Creates the tables of an empty database, in a transaction that stays open.
+pub(crate) fn initialize(connection: &Connection, group: GroupId) -> Result<(), StateError> {
     // Without `secure_delete`, a page that is freed is never written, and has no checksum.
     connection
         .execute_batch(
@@ -125,15 +127,13 @@ pub(crate) fn create(
         .map_err(from_sql)?;
     connection.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
     connection.execute_batch(&format!("BEGIN; {SCHEMA}")).map_err(from_sql)?;
-    KeyLayout::new(format).create_tables(&connection).map_err(from_sql)?;
-    super::ended_leases::ensure_table(&connection)?;
+    Runs::create_tables(connection).map_err(from_sql)?;
     connection.pragma_update(None, "application_id", APPLICATION_ID).map_err(from_sql)?;
     let meta = "INSERT INTO meta VALUES (?, ?)";
     connection.execute(meta, ("aspen_version", VERSION)).map_err(from_sql)?;
-    connection.execute(meta, ("format", format.number())).map_err(from_sql)?;
+    connection.execute(meta, ("format", STATE_FORMAT)).map_err(from_sql)?;
     connection.execute(meta, ("group", group.get())).map_err(from_sql)?;
-    Registers::default().store(&connection)?;
-    Ok(connection)
+    Registers::default().store(connection)
 }
 
 /// Opens a connection to an existing database.
@@ -210,7 +210,10 @@ pub(crate) fn check_identity(
             path.display()
         )));
     }
-    if StateFormat::of_number(format).checksums() != Checksums::of(connection) {
+    if format < OLDEST_FORMAT {
+        return Err(foreign(path, &format!("no release has written format {format}")));
+    }
+    if (format >= CHECKSUMS_FORMAT) != vfs::database_id(connection).is_some() {
         return Err(foreign(path, "its format and its checksums contradict each other"));
     }
     let owner: u32 = meta(connection, path, "group")?;
@@ -227,6 +230,16 @@ pub(crate) fn check_identity(
         true => Ok(format),
         false => Err(foreign(path, "the register row is missing")),
     }
+}
+
+/// Lets a transaction read a database of the oldest format as one of the next, which lists the
+/// parts of cross-shard transactions. Those of its history are unknown. Never commit it.
+pub(crate) fn complete(connection: &Connection, format: u32) -> Result<(), StateError> {
+    let add_parts = "
+        ALTER TABLE register ADD COLUMN parts_floor INTEGER NOT NULL DEFAULT 0;
+        UPDATE register SET parts_floor = revision;
+        CREATE TABLE part (revision, id, part);";
+    connection.execute_batch(if format == OLDEST_FORMAT { add_parts } else { "" }).map_err(from_sql)
 }
 
 fn meta<T: rusqlite::types::FromSql>(

@@ -6,9 +6,8 @@ use aspen_core::{GroupId, LogIndex, Revision};
 use rusqlite::OpenFlags;
 
 use super::registers::Registers;
-use super::schema::{check_identity, check_log, keep_log_on_close};
+use super::schema::{check_identity, check_log, complete, keep_log_on_close};
 use super::sql::from_sql;
-use super::upgrade::{FORMAT_WITHOUT_CHECKSUMS, upgrade_in_transaction};
 use crate::state::sqlite::checksums::vfs;
 use crate::state::sqlite::files::Files;
 use crate::state::{AppliedState, StateError};
@@ -64,11 +63,7 @@ fn registers_in_files(files: &Files, group: GroupId) -> Result<Option<Registers>
     let connection = vfs::connect(&path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
     keep_log_on_close(&connection);
     connection.execute_batch("BEGIN").map_err(from_sql)?;
-    let format = check_identity(&connection, &path, Some(group))?;
-    if format < FORMAT_WITHOUT_CHECKSUMS {
-        // Never committed: the connection is closed without it.
-        upgrade_in_transaction(&connection, format)?;
-    }
+    complete(&connection, check_identity(&connection, &path, Some(group))?)?;
     Registers::load(&connection).map(Some)
 }
 
@@ -79,7 +74,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::state::{Entry, EntryPayload, Position, StateMachine};
+    use crate::state::{Entry, EntryPayload, Position, StateFormat, StateMachine};
     use crate::{SqliteStateMachine, StateOptions};
 
     #[tokio::test]
@@ -87,7 +82,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let group = GroupId::META;
         assert_eq!(stored_position(dir.path(), group).unwrap(), None);
-        let state = SqliteStateMachine::open(dir.path(), group, StateOptions::default()).unwrap();
+        let state = SqliteStateMachine::open_in_format(
+            dir.path(),
+            group,
+            StateOptions::default(),
+            StateFormat::SortedRuns,
+        )
+        .unwrap();
         let position = Position { index: LogIndex::new(7), marker: Bytes::from_static(b"m") };
         let batch = codec::encode(&ProposalBatch { time_ms: 42, proposals: Vec::new() }).unwrap();
         let entry = Entry { position: position.clone(), payload: EntryPayload::Batch(batch) };

@@ -4,7 +4,7 @@ use aspen_core::Revision;
 use rusqlite::{Connection, params};
 
 use crate::state::fault_point::FaultPoint;
-use crate::state::sqlite::body::keys::KeyLayout;
+use crate::state::sqlite::body::keys::undo_value_sql;
 use crate::state::sqlite::body::sql::{from_sql, revision_in, revision_out};
 use crate::state::sqlite::flush::write::{in_transaction, without_sync};
 use crate::state::{PinTable, StateError};
@@ -19,7 +19,6 @@ pub(crate) const CHUNK_BYTES: usize = 16 * 1024 * 1024;
 struct Expired {
     revision: i64,
     key: Vec<u8>,
-    deletes: bool,
     large: Option<i64>,
     large_bytes: usize,
     /// A pin reads what the row keeps.
@@ -30,7 +29,6 @@ struct Expired {
 /// the number of values that would be copied for pins, and returns how many have room.
 pub(crate) fn compact_chunk(
     connection: &Connection,
-    keys: &KeyLayout,
     horizon: Revision,
     pins: &PinTable,
     admit: impl FnOnce(usize) -> usize,
@@ -46,7 +44,7 @@ pub(crate) fn compact_chunk(
         has_more = true;
     }
     let Some(last) = expired.last() else { return Ok(false) };
-    unsynced(connection, || remove(connection, keys, &expired, last))?;
+    unsynced(connection, || remove(connection, &expired, last))?;
     Ok(has_more)
 }
 
@@ -79,21 +77,20 @@ fn expired(
 ) -> Result<Vec<Expired>, StateError> {
     let mut select = connection
         .prepare_cached(
-            "SELECT revision, key, deletes, large, mod_revision, version, \
+            "SELECT revision, key, large, mod_revision, version, \
              ifnull((SELECT length(value) FROM large_value WHERE id = large), 0) FROM undo \
              WHERE revision <= ? ORDER BY revision, key LIMIT ?",
         )
         .map_err(from_sql)?;
     let rows = select.query_map(params![revision_in(horizon), CHUNK_ROWS], |row| {
-        let (revision, mod_revision) = (row.get(0)?, row.get(4)?);
-        let existed = row.get::<_, i64>(5)? > 0;
+        let (revision, mod_revision) = (row.get(0)?, row.get(3)?);
+        let existed = row.get::<_, i64>(4)? > 0;
         let is_read = || pins.any_in(revision_out(mod_revision), revision_out(revision));
         Ok(Expired {
             revision,
             key: row.get(1)?,
-            deletes: row.get(2)?,
-            large: row.get(3)?,
-            large_bytes: row.get::<_, u32>(6)? as usize,
+            large: row.get(2)?,
+            large_bytes: row.get::<_, u32>(5)? as usize,
             is_pinned: existed && is_read(),
         })
     });
@@ -109,23 +106,15 @@ fn expired(
     Ok(chunk)
 }
 
-fn remove(
-    connection: &Connection,
-    keys: &KeyLayout,
-    expired: &[Expired],
-    last: &Expired,
-) -> Result<(), StateError> {
+fn remove(connection: &Connection, expired: &[Expired], last: &Expired) -> Result<(), StateError> {
     let prepare = |sql: &str| connection.prepare_cached(sql).map_err(from_sql);
     let mut large = prepare("DELETE FROM large_value WHERE id = ?")?;
     let mut keep = prepare(&format!(
         "REPLACE INTO pinned SELECT key, revision, mod_revision, create_revision, version, lease, \
          large, {} FROM undo WHERE revision = ? AND key = ?",
-        keys.undo_value_sql()
+        undo_value_sql()
     ))?;
     for row in expired {
-        if row.deletes {
-            keys.compact_deletion(connection, &row.key, revision_out(row.revision))?;
-        }
         match row.large {
             _ if row.is_pinned => {
                 keep.execute(params![row.revision, row.key]).map_err(from_sql)?;

@@ -10,20 +10,17 @@ use tokio::sync::oneshot;
 
 use super::checkpoint::{QUIET_FLUSH_PAGES, checkpoint, wal_pages};
 use super::maintenance::{Maintenance, Traffic, chunks_owed};
-use super::sizing::{next_weight_max, weight};
 use super::space::{COPY_BYTES, STEP_BYTES_MIN};
 use super::throttle::Activity;
 use super::write::{OldValues, write_frozen};
 use super::writeback::Writeback;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::account::Purpose;
-use crate::state::sqlite::body::format::StateFormat;
 use crate::state::sqlite::body::schema::keep_log_on_close;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
 use crate::state::sqlite::compaction::vacuum::size_of_body;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::head::layers::FrozenLayer;
-use crate::state::sqlite::rewrite;
 use crate::state::sqlite::snapshot::install;
 use crate::state::{AppliedState, StateError};
 
@@ -45,8 +42,6 @@ pub(crate) enum FlushJob {
     SaveUpkeep,
     /// Start the pending digest, unless a flush has already done so.
     Digest,
-    /// Rewrite the body in a newer format.
-    Migrate(StateFormat, oneshot::Sender<Result<(), StateError>>),
     /// Flush and stop.
     Close(oneshot::Sender<Result<(), StateError>>),
 }
@@ -152,13 +147,6 @@ impl Flusher {
             FlushJob::SaveUpkeep if self.writer.is_some() => core.files.write_upkeep(&core.upkeep),
             FlushJob::SaveUpkeep => {}
             FlushJob::Digest => self.start_digest(core),
-            FlushJob::Migrate(format, reply) => {
-                let result = rewrite::migrate(core, &mut self.writer, format);
-                if result.is_ok() {
-                    self.writeback = Writeback::open(core).ok();
-                }
-                let _ = reply.send(result.map_err(|error| core.note_error(error)));
-            }
             FlushJob::Close(reply) => {
                 let _ = reply.send(self.close(core));
             }
@@ -272,8 +260,6 @@ impl Flusher {
         let (pages, size) = (wal_pages(writer)?.saturating_sub(before), size_of_body(writer)?);
         *core.size.lock() = size;
         core.sample_space();
-        let mut throttle = core.throttle.lock();
-        throttle.weight_max = next_weight_max(throttle.weight_max, weight(&frozen.layer), pages);
         Ok(pages)
     }
 
@@ -359,7 +345,7 @@ fn keep_warm(core: &StateCore, frozen: &FrozenLayer) {
     // Keys that a restore or a resize has loaded are no likelier to be read than others.
     let is_load = frozen.layer.changes() == 0;
     // Large runs cache their keys themselves, and a key that was written once is rarely hot.
-    let only_hot = core.is_large() && core.format() == StateFormat::SortedRuns;
+    let only_hot = core.is_large();
     for batch in keys.chunks(WARM_BATCH_KEYS) {
         let mut head = core.head.write();
         for (key, chain) in batch {

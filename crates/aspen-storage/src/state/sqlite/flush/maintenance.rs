@@ -12,7 +12,7 @@ use super::throttle::Activity;
 use super::writeback::Writeback;
 use crate::state::sqlite::account::{DiskCharge, Purpose};
 use crate::state::sqlite::body::ended_leases;
-use crate::state::sqlite::body::keys::KeyLayout;
+use crate::state::sqlite::body::keys::KeyRuns;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::checksums::wal::FRAME_BYTES;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
@@ -46,7 +46,7 @@ pub(super) struct Maintenance<'a> {
     pub(super) core: &'a StateCore,
     pub(super) writer: &'a Connection,
     pub(super) writeback: Option<&'a Writeback>,
-    pub(super) keys: KeyLayout,
+    pub(super) keys: KeyRuns,
 }
 
 impl<'a> Maintenance<'a> {
@@ -91,7 +91,7 @@ impl<'a> Maintenance<'a> {
 
     fn compact(&self, horizon: Revision, pins: &PinTable) -> Result<bool, StateError> {
         let mut charge = None;
-        let has_more = compact_chunk(self.writer, &self.keys, horizon, pins, |copies| {
+        let has_more = compact_chunk(self.writer, horizon, pins, |copies| {
             charge = self.core.claim(Purpose::History, 0..=copies as u64 * COPY_BYTES);
             charge.as_ref().map_or(0, |charge| charge.bytes() / COPY_BYTES) as usize
         })?;

@@ -1,6 +1,5 @@
 //! The flush thread's merges of sorted runs.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use aspen_core::Revision;
@@ -30,14 +29,13 @@ impl Maintenance<'_> {
         owed: usize,
         traffic: Traffic,
     ) -> Result<bool, StateError> {
-        let Some(runs) = self.keys.runs() else { return Ok(false) };
         let expired = ExpiredThrough(compacted_through(self.writer, horizon)?.get());
         let has_more = self.in_chunks(owed, || {
             let has_work = Runs::can_release(self.writer, expired).map_err(from_sql)?;
             let release = || Runs::release(self.writer, expired).map_err(from_sql);
             if has_work { unsynced(self.writer, release).map(|()| true) } else { Ok(false) }
         })?;
-        match self.merge_all(runs, traffic, expired) {
+        match self.merge_all(traffic, expired) {
             // The failed merge has left its pages in the write-ahead log.
             Err(error @ StateError::DiskFull(_)) => {
                 tracing::warn!(%error, group = %self.core.group, "merge failed; will retry");
@@ -45,18 +43,13 @@ impl Maintenance<'_> {
             }
             result => result?,
         }
-        let backlog = Merge::total_bytes(&self.due_merges(runs, Urgency::Due, expired)?);
+        let backlog = Merge::total_bytes(&self.due_merges(Urgency::Due, expired)?);
         self.core.throttle.lock().delays.merge_backlog_bytes = backlog;
-        Ok(has_more || !self.due_merges(runs, Urgency::Idle, expired)?.is_empty())
+        Ok(has_more || !self.due_merges(Urgency::Idle, expired)?.is_empty())
     }
 
     /// Other jobs wait for one merge, so that merges progress under any load, and for overdue ones.
-    fn merge_all(
-        &self,
-        runs: &Arc<Runs>,
-        traffic: Traffic,
-        expired: ExpiredThrough,
-    ) -> Result<(), StateError> {
+    fn merge_all(&self, traffic: Traffic, expired: ExpiredThrough) -> Result<(), StateError> {
         let mut bytes = 0;
         while self.has_room()? {
             let is_awaited = || traffic == Traffic::Closing || self.core.has_flush_jobs();
@@ -65,8 +58,8 @@ impl Maintenance<'_> {
                 Traffic::Quiet => Urgency::Idle,
                 Traffic::Busy | Traffic::Closing => Urgency::Due,
             };
-            let due = self.due_merges(runs, urgency, expired)?;
-            let Some(merged) = self.merge_first(runs, &due)? else { break };
+            let due = self.due_merges(urgency, expired)?;
+            let Some(merged) = self.merge_first(&due)? else { break };
             bytes += merged.input_bytes();
         }
         Ok(())
@@ -74,19 +67,14 @@ impl Maintenance<'_> {
 
     fn due_merges(
         &self,
-        runs: &Arc<Runs>,
         urgency: Urgency,
         expired: ExpiredThrough,
     ) -> Result<Vec<Merge>, StateError> {
-        self.reader(runs)?.due_merges(urgency, expired).map_err(from_sql)
+        self.reader()?.due_merges(urgency, expired).map_err(from_sql)
     }
 
     /// Runs the first merge that the disk has room for, at least in part, and returns it.
-    fn merge_first<'m>(
-        &self,
-        runs: &Arc<Runs>,
-        due: &'m [Merge],
-    ) -> Result<Option<&'m Merge>, StateError> {
+    fn merge_first<'m>(&self, due: &'m [Merge]) -> Result<Option<&'m Merge>, StateError> {
         let bytes_max = &self.core.space.merge_bytes_max;
         for merge in due {
             // The output is written to the write-ahead log, and then to the database. Deleting the
@@ -98,7 +86,7 @@ impl Maintenance<'_> {
             let purpose = if merge.is_kept { Purpose::KeptMerge } else { freeing };
             let wanted = least..=most.min(bytes_max.load(Relaxed)).max(least);
             let Some(charge) = self.core.claim(purpose, wanted) else { continue };
-            let merged = self.merge(runs, merge, (charge.bytes() - overhead) / 2);
+            let merged = self.merge(merge, (charge.bytes() - overhead) / 2);
             self.core.sample_space();
             match merged {
                 Err(StateError::DiskFull(_)) => bytes_max.store(charge.bytes() / 2, Relaxed),
@@ -112,11 +100,11 @@ impl Maintenance<'_> {
     }
 
     /// Returns `false`, and changes nothing, if no part of the output fits into `room_bytes`.
-    fn merge(&self, runs: &Arc<Runs>, merge: &Merge, room_bytes: u64) -> Result<bool, StateError> {
+    fn merge(&self, merge: &Merge, room_bytes: u64) -> Result<bool, StateError> {
         self.core.throttle.lock().activity = Activity::Compaction;
         let mut fits = true;
         let run = || {
-            fits = merge.run(&self.reader(runs)?, room_bytes).map_err(from_sql)?;
+            fits = merge.run(&self.reader()?, room_bytes).map_err(from_sql)?;
             FaultPoint::MergeWritten.reach();
             fits.then_some(())
                 .ok_or_else(|| StateError::DiskFull("a merge is too large".to_owned()))
@@ -136,7 +124,7 @@ impl Maintenance<'_> {
     }
 
     /// No other connection writes, so this one needs no transaction to see a fixed state.
-    fn reader(&self, runs: &Arc<Runs>) -> Result<RunReader<'_>, StateError> {
-        Ok(runs.snapshot(self.writer).map_err(from_sql)?.reader(self.writer))
+    fn reader(&self) -> Result<RunReader<'_>, StateError> {
+        self.keys.run_reader(self.writer)
     }
 }

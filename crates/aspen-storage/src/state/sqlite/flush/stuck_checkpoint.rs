@@ -156,14 +156,14 @@ mod tests {
     use aspen_core::GroupId;
 
     use super::*;
+    use crate::state::StateOptions;
     use crate::state::sqlite::body::integrity::check_database;
     use crate::state::sqlite::body::schema::{self, Role};
     use crate::state::sqlite::snapshot::install;
-    use crate::state::{StateFormat, StateOptions};
 
     /// Returns a database whose log replaces 4 MB by as many in other pages, as a merge does.
     fn after_a_merge(path: &Path) -> (Connection, File) {
-        let created = schema::create(path, GroupId::META, StateFormat::SortedRuns).unwrap();
+        let created = schema::create(path, GroupId::META).unwrap();
         install::finish(created, path).unwrap();
         let writer = schema::open(path, Role::Writer, &StateOptions::default()).unwrap();
         let rows = "CREATE TABLE old AS WITH n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n \

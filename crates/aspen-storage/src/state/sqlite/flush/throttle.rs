@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
 
-use super::sizing::WEIGHT_MIN;
 use crate::state::sqlite::core::{FlushProgress, StateCore};
 use crate::state::{StateError, WriteDelays};
 
@@ -46,8 +45,6 @@ pub(crate) enum Activity {
 
 pub(crate) struct Throttle {
     pub(super) activity: Activity,
-    /// See `sizing`.
-    pub(super) weight_max: usize,
     /// The write-ahead log as a share of its limit, while a reader keeps it from restarting.
     pub(super) held_wal: f64,
     /// The sum of the fills that were flushed since the last checkpoint.
@@ -64,7 +61,6 @@ impl Throttle {
     pub(crate) fn new() -> Self {
         Self {
             activity: Activity::Flush,
-            weight_max: WEIGHT_MIN,
             held_wal: 0.0,
             flushed_memtables: 0.0,
             delays: WriteDelays::default(),

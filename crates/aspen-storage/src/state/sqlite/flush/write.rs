@@ -6,7 +6,7 @@ use rusqlite::Connection;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::ended_leases;
 use crate::state::sqlite::body::key_state::{Content, RowWriter, StoredVersion};
-use crate::state::sqlite::body::keys::{KeyLayout, KeyWriter};
+use crate::state::sqlite::body::keys::{KeyRuns, KeyWriter};
 use crate::state::sqlite::body::lease_rows::store_leases;
 use crate::state::sqlite::body::part_rows::store_parts;
 use crate::state::sqlite::body::registers::{Registers, store_sessions};
@@ -32,7 +32,7 @@ pub(crate) enum OldValues<'a> {
 /// to itself. At most `undo_bytes_max` of undo rows wait in memory to be sorted.
 pub(crate) fn write_frozen(
     connection: &Connection,
-    keys: &KeyLayout,
+    keys: &KeyRuns,
     frozen: &FrozenLayer,
     old: OldValues<'_>,
     undo_bytes_max: usize,
@@ -81,7 +81,7 @@ pub(crate) fn without_sync(
 
 fn write_layer(
     connection: &Connection,
-    keys: &KeyLayout,
+    keys: &KeyRuns,
     frozen: &FrozenLayer,
     old: OldValues<'_>,
     undo_bytes_max: usize,
@@ -130,7 +130,7 @@ impl Undo<'_> {
 
 struct LayerWriter<'a> {
     rows: RowWriter<'a>,
-    keys: Box<dyn KeyWriter + 'a>,
+    keys: KeyWriter<'a>,
     known: &'a Known<'a>,
     /// Every change above it gets an undo row: the horizon, or the lowest pin below it. Compaction
     /// sorts out what lies between the two.
@@ -174,12 +174,9 @@ impl<'a> LayerWriter<'a> {
             }
         }
         match before {
-            Some(state) if state.is_deletion() && state.mod_revision <= self.floor => {
-                if existed {
-                    self.keys.remove(bytes, state.mod_revision)
-                } else {
-                    Ok(())
-                }
+            // No reader needs to see this deletion, and it has nothing to shadow.
+            Some(state) if state.is_deletion() && state.mod_revision <= self.floor && !existed => {
+                Ok(())
             }
             Some(state) => self.keys.put(bytes, &state),
             None => Ok(()),

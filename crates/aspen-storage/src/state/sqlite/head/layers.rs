@@ -16,8 +16,7 @@ use super::block_cache::BlockCache;
 use super::cache::VersionCache;
 use super::deleted_ranges::DeletedRanges;
 use super::limits::MemoryLimits;
-use crate::state::sqlite::body::format::StateFormat;
-use crate::state::sqlite::body::keys::KeyLayout;
+use crate::state::sqlite::body::keys::KeyRuns;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::{
     AppliedState, LeaseTerms, Live, LockTable, Session, StateError, Summary, TransactionState,
@@ -66,8 +65,6 @@ pub(crate) struct Layer {
     /// Each lease with the keys whose newest version here is attached to it.
     leased: BTreeMap<LeaseId, BTreeSet<Key>>,
     bytes: usize,
-    /// How many of the keys did not exist before this layer.
-    pub(crate) created_keys: usize,
 }
 
 impl Layer {
@@ -91,8 +88,6 @@ impl Layer {
             self.hashes.insert(self.hash(&key));
             match self.keys.entry(key) {
                 MapEntry::Vacant(entry) => {
-                    let is_created = version.live.as_ref().is_some_and(|live| live.version == 1);
-                    self.created_keys += usize::from(is_created);
                     entry.insert(Chain { older: Vec::new(), newest: version });
                 }
                 MapEntry::Occupied(mut entry) => {
@@ -253,7 +248,7 @@ pub(crate) struct Head {
     loaded: Revision,
     /// The generation of the database file that is the body.
     pub(crate) generation: u64,
-    pub(crate) keys: KeyLayout,
+    pub(crate) keys: KeyRuns,
 }
 
 impl Head {
@@ -262,7 +257,6 @@ impl Head {
         registers: Registers,
         locks: LockTable,
         generation: u64,
-        format: StateFormat,
         limits: MemoryLimits,
     ) -> Self {
         Self {
@@ -281,7 +275,7 @@ impl Head {
             registers,
             locks,
             generation,
-            keys: limits.key_layout(format),
+            keys: limits.key_runs(),
         }
     }
 
@@ -368,8 +362,7 @@ impl Head {
     }
 
     fn block_bytes_max(&self) -> usize {
-        let runs = self.keys.runs().map_or(0, |runs| runs.cached_bytes());
-        let left = self.shared_bytes_max.saturating_sub(self.bytes() + runs);
+        let left = self.shared_bytes_max.saturating_sub(self.bytes() + self.keys.0.cached_bytes());
         // Blocks count a third more than they hold.
         if self.is_budgeted { left } else { left.saturating_add(left / 3) }
     }

@@ -3,8 +3,7 @@
 use parking_lot::RwLockWriteGuard;
 
 use crate::state::sqlite::SqliteStateMachine;
-use crate::state::sqlite::body::format::StateFormat;
-use crate::state::sqlite::body::keys::KeyLayout;
+use crate::state::sqlite::body::keys::KeyRuns;
 use crate::state::sqlite::core::StateCore;
 use crate::state::{HEAD_BYTES_MIN, StateOptions};
 
@@ -42,18 +41,16 @@ impl MemoryLimits {
         }
     }
 
-    pub(crate) fn key_layout(self, format: StateFormat) -> KeyLayout {
-        let keys = KeyLayout::new(format);
+    pub(crate) fn key_runs(self) -> KeyRuns {
+        let keys = KeyRuns::new();
         self.limit_runs(&keys);
         keys
     }
 
     /// The runs may cache most of what two full layers leave. The rest covers the allocator's
     /// rounding and free pages, which are large for entries of many sizes, merges and undo rows.
-    fn limit_runs(self, keys: &KeyLayout) {
-        if let Some(runs) = keys.runs() {
-            runs.set_cache_bytes(self.left_by_layers() / 4 * 3);
-        }
+    fn limit_runs(self, keys: &KeyRuns) {
+        keys.0.set_cache_bytes(self.left_by_layers() / 4 * 3);
     }
 
     fn left_by_layers(self) -> usize {

@@ -1,7 +1,6 @@
 //! SQL over stores in memory.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use aspen_core::{
@@ -15,11 +14,11 @@ use rusqlite::Connection;
 
 use super::views;
 use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
-use crate::state::sqlite::body::keys::KeyLayout;
+use crate::state::sqlite::body::keys::KeyRuns;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema;
 use crate::state::sqlite::body::sql::from_sql;
-use crate::state::{StateError, StateFormat, Version};
+use crate::state::{StateError, Version};
 
 /// SQL for a [`MemoryStore`], with the tables, functions and limits of a cluster's shard.
 ///
@@ -71,7 +70,7 @@ impl MemorySql {
             let revision = versions.revision;
             let connection = body_of(versions).map_err(ReadError::from)?;
             configure(&connection).map_err(store_error)?;
-            let views = views::create(&connection, &KeyLayout::Table).map_err(store_error)?;
+            let views = views::create(&connection, &KeyRuns::new()).map_err(store_error)?;
             answer(connection, views, &request, revision, stop)
         };
         self.permits.run_blocking(limit_ms, run).await
@@ -99,8 +98,8 @@ impl Versions {
 
 /// Writes the versions as the body of a state machine holds them.
 fn body_of(Versions { revision, horizon, versions }: Versions) -> Result<Connection, StateError> {
-    let connection =
-        schema::create(Path::new(":memory:"), GroupId::shard(ShardId::new(0)), StateFormat::Plain)?;
+    let connection = Connection::open_in_memory().map_err(from_sql)?;
+    schema::initialize(&connection, GroupId::shard(ShardId::new(0)))?;
     Registers { revision, horizon, ..Registers::default() }.store(&connection)?;
     let mut rows = RowWriter::new(&connection)?;
     let mut newest = BTreeMap::<Key, StoredVersion>::new();
@@ -112,7 +111,7 @@ fn body_of(Versions { revision, horizon, versions }: Versions) -> Result<Connect
             rows.undo(version.mod_revision, key.as_bytes(), is_delete, before.as_ref())?;
         }
     }
-    let mut keys = KeyLayout::Table.writer(&connection, 0)?;
+    let mut keys = KeyRuns::new().writer(&connection, 0)?;
     newest.iter().try_for_each(|(key, version)| keys.put(key.as_bytes(), version))?;
     keys.finish()?;
     drop(rows);

@@ -3,12 +3,12 @@
 use aspen_sql::local::Views;
 use rusqlite::Connection;
 
-use crate::state::sqlite::body::keys::KeyLayout;
+use crate::state::sqlite::body::keys::{KeyRuns, undo_value_sql};
 
 /// Adds the views, and refuses writes.
-pub(super) fn create(connection: &Connection, keys: &KeyLayout) -> rusqlite::Result<Views> {
+pub(super) fn create(connection: &Connection, keys: &KeyRuns) -> rusqlite::Result<Views> {
     keys.expose(connection)?;
-    let views = Views::create(connection, &DEFINITIONS.replace("$value", &keys.undo_value_sql()))?;
+    let views = Views::create(connection, &DEFINITIONS.replace("$value", &undo_value_sql()))?;
     connection.pragma_update(None, "query_only", true)?;
     Ok(views)
 }

@@ -110,8 +110,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("state.db");
         let group = aspen_core::GroupId::META;
-        let connection =
-            crate::state::sqlite::body::schema::create(&path, group, Default::default()).unwrap();
+        let connection = crate::state::sqlite::body::schema::create(&path, group).unwrap();
         for order in [ScanOrder::Forward, ScanOrder::Reverse] {
             let sql = keys_sql(&KeyRange::half_open("a", "b"), order);
             let mut explain = connection.prepare(&format!("EXPLAIN QUERY PLAN {sql}")).unwrap();

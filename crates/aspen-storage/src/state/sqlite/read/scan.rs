@@ -7,7 +7,7 @@ use rusqlite::Connection;
 
 use super::deleted_run::DeletedRun;
 use super::view::BodyView;
-use crate::state::sqlite::body::keys::KeyLayout;
+use crate::state::sqlite::body::keys::KeyRuns;
 use crate::state::sqlite::head::chunk::Chunk;
 use crate::state::sqlite::head::layers::Head;
 use crate::state::{StateError, Version};
@@ -16,12 +16,12 @@ use crate::state::{StateError, Version};
 /// head to the body.
 pub(crate) struct LazyView<'c> {
     connection: &'c Connection,
-    keys: KeyLayout,
+    keys: KeyRuns,
     view: Option<BodyView<'c>>,
 }
 
 impl<'c> LazyView<'c> {
-    pub(crate) fn new(connection: &'c Connection, keys: KeyLayout) -> Self {
+    pub(crate) fn new(connection: &'c Connection, keys: KeyRuns) -> Self {
         Self { connection, keys, view: None }
     }
 

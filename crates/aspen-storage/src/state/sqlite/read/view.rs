@@ -6,7 +6,7 @@ use rusqlite::{Connection, OptionalExtension, params};
 
 use super::pinned::is_pinned;
 use crate::state::sqlite::body::key_state::{Content, StoredVersion};
-use crate::state::sqlite::body::keys::{KeyLayout, KeyReader};
+use crate::state::sqlite::body::keys::{KeyReader, KeyRuns};
 use crate::state::sqlite::body::sql::{blob_of, from_sql, lease_in, revision_in, revision_out};
 use crate::state::{StateError, Summary, Version};
 
@@ -26,7 +26,7 @@ pub(crate) type Visit<'a> = dyn FnMut(&[u8], Version) -> Result<bool, StateError
 /// every revision from the body's horizon on, and for those that are pinned.
 pub(crate) struct BodyView<'c> {
     /// The newest versions. It is dropped before the transaction.
-    pub(crate) keys: Box<dyn KeyReader + 'c>,
+    pub(crate) keys: KeyReader<'c>,
     transaction: ReadTransaction<'c>,
     /// The last revision in the body.
     pub(crate) revision: Revision,
@@ -45,7 +45,7 @@ impl Drop for ReadTransaction<'_> {
 
 impl<'c> BodyView<'c> {
     /// Begins the transaction.
-    pub(crate) fn begin(connection: &'c Connection, keys: &KeyLayout) -> Result<Self, StateError> {
+    pub(crate) fn begin(connection: &'c Connection, keys: &KeyRuns) -> Result<Self, StateError> {
         let prepare = |sql: &str| connection.prepare_cached(sql).map_err(from_sql);
         prepare("BEGIN")?.execute([]).map_err(from_sql)?;
         let transaction = ReadTransaction(connection);
@@ -82,11 +82,11 @@ impl<'c> BodyView<'c> {
     }
 
     pub(crate) fn newest(&self, key: &[u8]) -> Result<Option<StoredVersion>, StateError> {
-        self.keys.get(key, true)
+        self.keys.get(key)
     }
 
     pub(crate) fn newest_summary(&self, key: &[u8]) -> Result<Option<Summary>, StateError> {
-        Ok(self.keys.get(key, false)?.map(|state| state.summary()))
+        Ok(self.keys.get(key)?.map(|state| state.summary()))
     }
 
     /// The keys that are attached to a lease in the body's newest state, in order.

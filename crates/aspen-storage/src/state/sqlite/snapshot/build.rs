@@ -6,8 +6,7 @@ use rusqlite::{Connection, Row, params};
 
 use super::row::{RowState, SnapshotRow};
 use crate::state::fault_point::FaultPoint;
-use crate::state::snapshot::{FORMAT_WITHOUT_PARTS, LostKey, SNAPSHOT_FORMAT};
-use crate::state::sqlite::body::format::Checksums;
+use crate::state::snapshot::LostKey;
 use crate::state::sqlite::body::key_state::{COLUMNS, StoredVersion};
 use crate::state::sqlite::body::lease_rows::each_lease;
 use crate::state::sqlite::body::part_rows::load_parts;
@@ -38,13 +37,8 @@ pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
         clock_ms: registers.clock_ms,
         lease_grants: registers.lease_grants,
     };
-    let parts = load_parts(&connection)?;
-    // Without the floor, the receiver cannot serve cross-shard watches from its history. It is left
-    // out only while a node of 0.1.0 may need the file; checksums imply a finished upgrade.
-    let lists_parts = !parts.is_empty() || Checksums::of(&connection) == Checksums::On;
-    let format = if lists_parts { SNAPSHOT_FORMAT } else { FORMAT_WITHOUT_PARTS };
     let path = core.files.snapshot(index);
-    let mut writer = SnapshotWriter::create_in_format(&path, &header, format)?;
+    let mut writer = SnapshotWriter::create(&path, &header)?;
     current_rows(&view, &mut writer)?;
     undo_rows(&connection, &view, &mut writer)?;
     each_session(&connection, |client, session| {
@@ -61,12 +55,10 @@ pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
     })?;
     let floor_ms = registers.abort_floor_ms;
     writer.row(&SnapshotRow::AbortFloor { floor_ms }.encode()?)?;
-    if lists_parts {
-        for part in parts {
-            writer.row(&SnapshotRow::Part(part).encode()?)?;
-        }
-        writer.row(&SnapshotRow::PartsFloor(registers.parts_floor).encode()?)?;
+    for part in load_parts(&connection)? {
+        writer.row(&SnapshotRow::Part(part).encode()?)?;
     }
+    writer.row(&SnapshotRow::PartsFloor(registers.parts_floor).encode()?)?;
     let file = writer.finish()?;
     *core.snapshot.lock() = Some(file.clone());
     FaultPoint::SnapshotShown.reach();

@@ -17,10 +17,8 @@ use crate::early_writeback::GrowingFile;
 use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 use crate::state::snapshot::parts_floor_of;
-use crate::state::sqlite::apply::applier::Applier;
-use crate::state::sqlite::body::format::StateFormat;
 use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
-use crate::state::sqlite::body::keys::{KeyLayout, KeyWriter};
+use crate::state::sqlite::body::keys::{KeyRuns, KeyWriter};
 use crate::state::sqlite::body::lease_rows::{load_leases, store_lease};
 use crate::state::sqlite::body::part_rows::{load_parts, store_part};
 use crate::state::sqlite::body::registers::{
@@ -53,7 +51,7 @@ pub(crate) fn install(
     let old = core.generation();
     let new = old + 1;
     let building = core.files.building(new);
-    let loaded = load(&building, snapshot, core.group, core.format())
+    let loaded = load(&building, snapshot, core.group)
         .and_then(|applied| refuse_new_dispute(core).map(|()| applied))
         .and_then(|applied| core.files.mark_copy().map(|()| applied));
     if loaded.is_err() {
@@ -94,7 +92,6 @@ pub(crate) fn load(
     building: &Path,
     snapshot: &Path,
     group: GroupId,
-    format: StateFormat,
 ) -> Result<AppliedState, StateError> {
     let mut reader = SnapshotReader::open(snapshot)?;
     let header = reader.header().clone();
@@ -106,7 +103,7 @@ pub(crate) fn load(
         )));
     }
     remove(building)?;
-    let connection = schema::create(building, group, format)?;
+    let connection = schema::create(building, group)?;
     let registers = Registers {
         revision: header.revision,
         horizon: header.horizon,
@@ -116,7 +113,7 @@ pub(crate) fn load(
         parts_floor: parts_floor_of(&header),
         ..Registers::default()
     };
-    let loader = Loader::new(&connection, &KeyLayout::new(format), reader.format(), registers)?;
+    let loader = Loader::new(&connection, registers)?;
     // It outlives the connection, whose locks would end with it.
     let file = File::open(building).map_err(|error| from_io(building, &error))?;
     loader.rows(&mut reader, GrowingFile::new(&file, building))?.store(&connection)?;
@@ -136,30 +133,6 @@ pub(crate) fn finish(connection: Connection, building: &Path) -> Result<(), Stat
 
 /// Makes the new file the body, atomically for writers, readers and the next open.
 fn switch(core: &StateCore, writer: &mut Option<Connection>, new: u64) -> Result<(), StateError> {
-    switch_generation(core, writer, new, |path, applier| {
-        let opened = open(core, path)?;
-        let locks = opened.group.transactions.locks().clone();
-        let mut head = core.head.write();
-        let limits = *core.limits.lock();
-        *head = Head::new(opened.registers.clone(), locks, new, core.format(), limits);
-        core.count_prepared(&head);
-        drop(head);
-        core.note_leases(&opened.group);
-        applier.replace(opened.group, opened.registers.applied, opened.applier);
-        core.leases.replaced();
-        core.announce_revision();
-        Ok(opened.writer)
-    })
-}
-
-/// Puts a finished generation in place while no entry is applied. `adopt` opens it and returns the
-/// new writer.
-pub(in crate::state::sqlite) fn switch_generation(
-    core: &StateCore,
-    writer: &mut Option<Connection>,
-    new: u64,
-    adopt: impl FnOnce(&Path, &mut Applier) -> Result<Connection, StateError>,
-) -> Result<(), StateError> {
     let path = core.files.database(new);
     let mut applier = core.applier.lock();
     core.files.held.require()?;
@@ -167,9 +140,20 @@ pub(in crate::state::sqlite) fn switch_generation(
     fs::rename(core.files.building(new), &path).map_err(|error| from_io(&path, &error))?;
     FaultPoint::InstallNamed.reach();
     let _old_lock = core.files.held.release_database();
-    let adopted = sync_parent(&path).and_then(|()| adopt(&path, &mut applier));
-    let hold = |new_writer| core.files.held.hold_database(&path, lock).map(|()| new_writer);
-    match adopted.and_then(hold) {
+    let adopt = |opened: Opened| {
+        let locks = opened.group.transactions.locks().clone();
+        let mut head = core.head.write();
+        let limits = *core.limits.lock();
+        *head = Head::new(opened.registers.clone(), locks, new, limits);
+        core.count_prepared(&head);
+        drop(head);
+        core.note_leases(&opened.group);
+        applier.replace(opened.group, opened.registers.applied, opened.applier);
+        core.leases.replaced();
+        core.announce_revision();
+        core.files.held.hold_database(&path, lock).map(|()| opened.writer)
+    };
+    match sync_parent(&path).and_then(|()| open(core, &path)).and_then(adopt) {
         Ok(new_writer) => {
             *writer = Some(new_writer);
             Ok(())
@@ -241,9 +225,7 @@ fn keep_file(core: &StateCore, snapshot: &Path, applied: &AppliedState) -> Resul
 struct Loader<'c> {
     connection: &'c Connection,
     rows: RowWriter<'c>,
-    keys: Box<dyn KeyWriter + 'c>,
-    /// Whether leases that keys name were granted.
-    has_leases: bool,
+    keys: KeyWriter<'c>,
     section: u8,
     last_key: Bytes,
     pins: Vec<(Revision, LeaseId)>,
@@ -251,16 +233,10 @@ struct Loader<'c> {
 }
 
 impl<'c> Loader<'c> {
-    fn new(
-        connection: &'c Connection,
-        keys: &KeyLayout,
-        format: u32,
-        registers: Registers,
-    ) -> Result<Self, StateError> {
-        let (rows, keys) = (RowWriter::new(connection)?, keys.writer(connection, 0)?);
-        let (has_leases, last_key) = (format > 1, Bytes::new());
-        let (section, pins) = (0, Vec::new());
-        Ok(Self { connection, rows, keys, has_leases, section, last_key, pins, registers })
+    fn new(connection: &'c Connection, registers: Registers) -> Result<Self, StateError> {
+        let (rows, keys) = (RowWriter::new(connection)?, KeyRuns::new().writer(connection, 0)?);
+        let (section, last_key, pins) = (0, Bytes::new(), Vec::new());
+        Ok(Self { connection, rows, keys, section, last_key, pins, registers })
     }
 
     /// Loads every row. What belongs to the registers comes back in them.
@@ -289,8 +265,7 @@ impl<'c> Loader<'c> {
                 if key <= self.last_key {
                     return Err(malformed("keys are out of order"));
                 }
-                let mut stored = self.store(&key, state)?;
-                stored.lease = stored.lease.filter(|_| self.has_leases);
+                let stored = self.store(&key, state)?;
                 self.keys.put(&key, &stored)?;
                 self.rows.attach(&key, None, stored.lease)?;
                 self.last_key = key;

@@ -1,12 +1,13 @@
 //! The rows of a state snapshot.
 //!
 //! A row is an encoded [`SnapshotRow`]. All `Current` rows come first, in the order of keys; then
-//! all `Undo` rows, in the order of revision and key; then all `Session` rows; then, since format
-//! 2, all `Lease` rows, since format 3, all `Pin` and then all `Pinned` rows, and, since format 4,
-//! all `Transaction` rows and one `AbortFloor`, and, since format 5, all `Part` rows and one
-//! `PartsFloor`. History above the horizon is part of the replicated
-//! state (it decides whether a range conflict can be checked), so a snapshot carries it: a replica
-//! that installs one can answer for the same revisions, pinned ones included.
+//! all `Undo` rows, in the order of revision and key; then all `Session` rows; then all `Lease`,
+//! `Pin`, `Pinned` and `Transaction` rows and one `AbortFloor`; and, since format 5, all `Part`
+//! rows and one `PartsFloor`.
+//!
+//! History above the horizon is part of the replicated state (it decides whether a range conflict
+//! can be checked), so a snapshot carries it: a replica that installs one can answer for the same
+//! revisions, pinned ones included.
 
 use aspen_core::{ClientId, LeaseId, Revision, TransactionId, TransactionPart, Value, codec};
 use bytes::Bytes;

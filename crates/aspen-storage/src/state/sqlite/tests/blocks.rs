@@ -3,7 +3,7 @@
 use aspen_core::{Key, KeyRange, Operation, Revision, ScanOrder, ScanRequest};
 
 use super::support::{
-    GROUP, Work, apply_model, compare, entry, key, options, put, some_revision, transaction,
+    Work, apply_model, compare, entry, key, open_with, options, put, some_revision, transaction,
 };
 use crate::state::sqlite::{SqliteStateMachine, StateOptions};
 use crate::state::{MemoryLimits, MemoryTables, StateMachine};
@@ -11,7 +11,7 @@ use crate::state::{MemoryLimits, MemoryTables, StateMachine};
 /// Without the cache of single keys, which would answer in the blocks' place.
 fn open(dir: &tempfile::TempDir) -> std::sync::Arc<SqliteStateMachine> {
     let options = StateOptions { warm_bytes_max: 0, summary_bytes_max: 0, ..options() };
-    SqliteStateMachine::open(dir.path(), GROUP, options).unwrap()
+    open_with(dir.path(), options)
 }
 
 #[tokio::test]
@@ -77,7 +77,7 @@ async fn neighbours_are_read_ahead_within_a_bound() {
 async fn without_a_budget_the_cache_holds_three_memtables_of_rows() {
     let dir = tempfile::tempdir().unwrap();
     let options = StateOptions { head_bytes_max: 1 << 20, warm_bytes_max: 0, ..options() };
-    let machine = SqliteStateMachine::open(dir.path(), GROUP, options).unwrap();
+    let machine = open_with(dir.path(), options);
     let puts = (0..4_800).map(|number| put(number, &"v".repeat(500))).collect();
     machine.apply(vec![entry(1, vec![transaction(puts)])]).await.unwrap();
     machine.flush().await.unwrap();

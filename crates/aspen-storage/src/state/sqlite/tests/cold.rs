@@ -3,16 +3,18 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::support::{GROUP, Work, apply_model, compare, entry, key, options, put, transaction};
+use super::support::{
+    Work, apply_model, compare, entry, key, open_with, options, put, transaction,
+};
+use crate::state::sqlite::StateOptions;
 use crate::state::sqlite::apply::prefetch::prefetch;
-use crate::state::sqlite::{SqliteStateMachine, StateOptions};
 use crate::state::{MemoryTables, StateMachine};
 
 #[tokio::test]
 async fn prefetched_entries_apply_as_in_the_model() {
     let dir = tempfile::tempdir().unwrap();
     let options = StateOptions { warm_bytes_max: 0, summary_bytes_max: 8_000, ..options() };
-    let machine = SqliteStateMachine::open(dir.path(), GROUP, options).unwrap();
+    let machine = open_with(dir.path(), options);
     let (mut model, mut work) = (MemoryTables::default(), Work::new(1, 400));
     for _ in 0..80 {
         let entries = vec![work.entry(machine.revision())];
@@ -30,7 +32,7 @@ async fn prefetched_entries_apply_as_in_the_model() {
 #[tokio::test]
 async fn slow_lookups_are_spread_over_more_readers() {
     let dir = tempfile::tempdir().unwrap();
-    let open = || SqliteStateMachine::open(dir.path(), GROUP, options()).unwrap();
+    let open = || open_with(dir.path(), options());
     let loader = open();
     let puts = (0..4_000).map(|number| put(number, &"v".repeat(200))).collect();
     loader.apply(vec![entry(1, vec![transaction(puts)])]).await.unwrap();

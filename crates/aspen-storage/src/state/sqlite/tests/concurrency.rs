@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aspen_core::{KeyRange, Revision, ScanOrder, ScanRequest, runtime};
 
-use super::support::{compact, entry, key, open, put, transaction};
+use super::support::{compact, entry, key, open, open_with, put, transaction};
 use crate::state::StateMachine;
 use crate::state::sqlite::SqliteStateMachine;
 
@@ -77,7 +77,7 @@ async fn readers_see_whole_transactions_during_flushes() {
 async fn a_flush_comes_by_itself() {
     let dir = tempfile::tempdir().unwrap();
     let options = crate::state::StateOptions { flush_interval_ms: 1, ..super::support::options() };
-    let machine = SqliteStateMachine::open(dir.path(), super::support::GROUP, options).unwrap();
+    let machine = open_with(dir.path(), options);
     machine.apply(vec![entry(1, vec![transaction(vec![put(1, "a")])])]).await.unwrap();
     let mut progress = machine.core.progress.subscribe();
     let flushed = progress.wait_for(|now| !now.dirty && now.flushes > 0);

@@ -10,13 +10,13 @@ use aspen_core::{
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::support::{GROUP, entry, key, open, open_without_checksums, options, put, transaction};
+use super::support::{GROUP, entry, key, open, options, put, transaction};
 use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal::seal;
 use crate::state::sqlite::flush::checkpoint::{CHECKPOINT_PAGES, wal_pages};
 use crate::state::{
-    Checksums, SqliteStateMachine, StateError, StateFormat, StateMachine, StateOptions,
-    StateRebuild, check_dir,
+    SqliteStateMachine, StateError, StateFormat, StateMachine, StateOptions, StateRebuild,
+    check_dir,
 };
 
 const DATABASE: &str = "state-1.db";
@@ -85,7 +85,12 @@ impl Image {
         let dir = tempfile::tempdir().unwrap();
         self.write(dir.path());
         let is_found_offline = !check_dir(dir.path()).unwrap().is_empty();
-        let found = match SqliteStateMachine::open(dir.path(), GROUP, options()) {
+        let found = match SqliteStateMachine::open_in_format(
+            dir.path(),
+            GROUP,
+            options(),
+            StateFormat::SortedRuns,
+        ) {
             Ok(machine) => content(&machine).await,
             Err(error) => Err(error),
         };
@@ -168,7 +173,8 @@ async fn a_state_that_fails_to_open_keeps_its_files() {
     let at = image.database.windows(13).position(|it| it == b"aspen_version").unwrap();
     image.database[at] ^= 1;
     image.write(dir.path());
-    let opened = SqliteStateMachine::open(dir.path(), GROUP, options());
+    let opened =
+        SqliteStateMachine::open_in_format(dir.path(), GROUP, options(), StateFormat::SortedRuns);
     assert!(matches!(opened, Err(StateError::Corrupt(_))));
     let read = |name| fs::read(dir.path().join(name)).unwrap();
     assert!(read(DATABASE) == image.database && read(WAL) == image.wal);
@@ -253,39 +259,21 @@ async fn a_damaged_state_stays_closed_until_it_is_rebuilt() {
     fill(&peer, 200).await;
     machine.mark_damaged("it differs");
     machine.close().await.unwrap();
-    let reopen = || SqliteStateMachine::open(dir.path(), GROUP, options());
+    let reopen = || {
+        SqliteStateMachine::open_in_format(dir.path(), GROUP, options(), StateFormat::SortedRuns)
+    };
     assert!(matches!(reopen(), Err(StateError::Corrupt(it)) if it.starts_with("it differs")));
 
     let rebuild = StateRebuild::begin(dir.path(), GROUP).unwrap();
     let mut snapshot = fs::read(peer.build_snapshot().await.unwrap().path).unwrap();
     snapshot[500] ^= 1;
     fs::write(rebuild.snapshot_path(), &snapshot).unwrap();
-    assert!(matches!(rebuild.install(Checksums::On), Err(StateError::Corrupt(_))));
+    assert!(matches!(rebuild.install(), Err(StateError::Corrupt(_))));
     assert!(dir.path().join(DATABASE).exists());
     snapshot[500] ^= 1;
     fs::write(rebuild.snapshot_path(), &snapshot).unwrap();
-    assert_eq!(rebuild.install(Checksums::On).unwrap(), peer.applied());
+    assert_eq!(rebuild.install().unwrap(), peer.applied());
     drop(rebuild);
     assert_eq!(content(&reopen().unwrap()).await.unwrap(), content(&peer).await.unwrap());
-    assert!(!dir.path().join(DATABASE).exists());
-}
-
-#[tokio::test]
-async fn checksums_are_added_below_unflushed_changes() {
-    let dir = tempfile::tempdir().unwrap();
-    let machine = open_without_checksums(dir.path());
-    fill(&machine, 200).await;
-    machine.apply(vec![entry(4, vec![transaction(vec![put(1, "in memory")])])]).await.unwrap();
-    let before = content(&machine).await.unwrap();
-    assert_eq!(machine.checksums(), Some(Checksums::Off));
-    machine.add_checksums().await.unwrap();
-    assert_eq!(content(&machine).await.unwrap(), before);
-    machine.close().await.unwrap();
-    assert_eq!(check_dir(dir.path()).unwrap(), Vec::<String>::new());
-    let machine = open_without_checksums(dir.path());
-    assert_eq!(
-        (machine.checksums(), content(&machine).await.unwrap()),
-        (Some(Checksums::On), before)
-    );
     assert!(!dir.path().join(DATABASE).exists());
 }

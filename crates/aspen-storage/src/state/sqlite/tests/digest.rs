@@ -1,11 +1,11 @@
 //! Tests of digests: equal for equal entries, however the replicas stored them.
 
 use aspen_core::{KeyRange, Operation, Revision, Value, WatchPosition};
-use rusqlite::Connection;
 
+use super::old_formats::downgrade;
 use super::support::{
-    GROUP, Work, apply_model, compact, compare, entry, key, open, open_without_checksums, options,
-    put, some_revision, transaction,
+    Work, apply_model, compact, compare, database, entry, key, open, open_with, options, put,
+    some_revision, transaction,
 };
 use crate::state::{
     Change, ChangesRequest, DigestScan, MemoryTables, SqliteStateMachine, StateDigest, StateError,
@@ -29,11 +29,11 @@ async fn digest(machine: &SqliteStateMachine) -> StateDigest {
 }
 
 #[tokio::test]
-async fn flushes_snapshots_and_migrations_do_not_change_the_digest() {
+async fn flushes_snapshots_and_rewrites_do_not_change_the_digest() {
     for seed in 0..3 {
         let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        let (eager, lazy, copy) =
-            (open(dirs[0].path()), open_without_checksums(dirs[1].path()), open(dirs[2].path()));
+        let (eager, mut lazy, copy) =
+            (open(dirs[0].path()), open(dirs[1].path()), open(dirs[2].path()));
         let (mut work, mut previous) = (Work::new(seed, 60), None);
         for number in 1..=240 {
             let entry = work.entry(eager.revision());
@@ -43,11 +43,10 @@ async fn flushes_snapshots_and_migrations_do_not_change_the_digest() {
             if number % 3 == 0 {
                 eager.flush().await.unwrap();
             }
-            if number == 100 {
-                lazy.add_checksums().await.unwrap();
-            }
-            if number == 170 {
-                lazy.migrate(crate::state::StateFormat::SortedRuns).await.unwrap();
+            if let Some(format) = [(100, 5), (170, 6)].iter().find(|it| it.0 == number) {
+                lazy.close().await.unwrap();
+                downgrade(dirs[1].path(), format.1);
+                lazy = open(dirs[1].path());
             }
             if number % 70 == 0 {
                 std::fs::copy(
@@ -81,7 +80,7 @@ async fn a_digest_begins_while_a_flush_is_stuck() {
     let dir = tempfile::tempdir().unwrap();
     let machine = open(dir.path());
     let write = |index| machine.apply(vec![entry(index, vec![transaction(vec![put(1, "v")])])]);
-    let other_writer = Connection::open(machine.core.body().path).unwrap();
+    let other_writer = database(dir.path());
     other_writer.execute_batch("BEGIN IMMEDIATE").unwrap();
     write(1).await.unwrap();
     freeze(&machine);
@@ -98,8 +97,8 @@ async fn a_layer_that_waits_behind_a_flush_is_read_and_hashed_like_any_other() {
     for seed in 0..6 {
         let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let roomy = StateOptions { head_bytes_max: 64 << 20, ..options() };
-        let busy = SqliteStateMachine::open(dirs[0].path(), GROUP, roomy.clone()).unwrap();
-        let idle = SqliteStateMachine::open(dirs[1].path(), GROUP, roomy).unwrap();
+        let busy = open_with(dirs[0].path(), roomy.clone());
+        let idle = open_with(dirs[1].path(), roomy);
         let (mut model, mut work) = (MemoryTables::new(), Work::new(seed, 60));
         let mut write = async || {
             for _ in 0..12 {
@@ -184,7 +183,7 @@ async fn a_resumable_scan_ends_although_each_process_takes_only_one_step() {
 #[tokio::test]
 async fn a_scan_of_several_steps_sees_one_index_and_every_row() {
     let dir = tempfile::tempdir().unwrap();
-    let machine = open_without_checksums(dir.path());
+    let machine = open(dir.path());
     let large = |number| Operation::put(key(number), Value::new(vec![1; 100_000]).unwrap());
     machine.apply(vec![entry(1, vec![transaction((0..20).map(large).collect())])]).await.unwrap();
     let expected = digest(&machine).await;
@@ -198,11 +197,10 @@ async fn a_scan_of_several_steps_sees_one_index_and_every_row() {
     }
     assert_eq!((steps.len(), steps.pop().unwrap()), (4, Some(expected)));
 
-    let database = Connection::open(dir.path().join("state-1.db")).unwrap();
+    let database = database(dir.path());
     let mut seen = vec![digest(&machine).await];
     for change in [
         "UPDATE large_value SET value = x'00' WHERE id = 7",
-        "UPDATE current SET version = 9 WHERE key = CAST('key-00006' AS BLOB)",
         "DELETE FROM undo WHERE revision = 2",
         "UPDATE register SET lease_grants = 5",
         "INSERT INTO leased VALUES (1, x'01')",

@@ -4,7 +4,7 @@ use futures_util::future::join;
 
 use super::neighbours::with_keys;
 use super::support::{GROUP, open};
-use crate::state::{Checksums, StateMachine, StateRebuild};
+use crate::state::{StateMachine, StateRebuild};
 
 #[tokio::test]
 async fn only_a_dispute_that_starts_during_an_installation_stops_it() {
@@ -31,7 +31,7 @@ async fn a_verdict_that_is_recorded_during_a_rebuild_stops_it() {
     let rebuild = StateRebuild::begin(to.path(), GROUP).unwrap();
     std::fs::copy(source.build_snapshot().await.unwrap().path, rebuild.snapshot_path()).unwrap();
     target.set_disputed(true).await.unwrap();
-    assert!(rebuild.install(Checksums::On).unwrap_err().to_string().contains("became disputed"));
+    assert!(rebuild.install().unwrap_err().to_string().contains("became disputed"));
     drop(rebuild);
     assert_eq!(open(to.path()).revision().get(), 1);
 }

@@ -3,14 +3,11 @@
 use std::path::Path;
 
 use aspen_core::{GroupId, Key, KeyRange, Operation, Revision, runtime};
-use rusqlite::Connection;
 
-use super::support::open_in;
 use super::support::{
-    GROUP, compact, entry, key, open, open_without_checksums, options, put, transaction,
+    GROUP, compact, database, entry, key, open, open_with, options, put, transaction,
 };
 use crate::state::StateFormat;
-use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::{SqliteStateMachine, StateOptions, check_dir};
 use crate::state::{StateError, StateMachine};
 
@@ -21,7 +18,7 @@ async fn one_key(dir: &Path) {
 }
 
 fn fails(dir: &Path, group: GroupId) -> StateError {
-    match SqliteStateMachine::open(dir, group, options()) {
+    match SqliteStateMachine::open_in_format(dir, group, options(), StateFormat::SortedRuns) {
         Err(error) => error,
         Ok(_) => panic!("it opened"),
     }
@@ -107,10 +104,10 @@ async fn leftovers_of_interrupted_steps_are_removed() {
 #[tokio::test]
 async fn another_group_and_a_newer_format_are_refused() {
     let dir = tempfile::tempdir().unwrap();
-    open_without_checksums(dir.path()).close().await.unwrap();
+    open(dir.path()).close().await.unwrap();
     let other = fails(dir.path(), GroupId::META);
     assert!(matches!(&other, StateError::Incompatible(it) if it.contains("shard-3")), "{other}");
-    let database = Connection::open(dir.path().join("state-1.db")).unwrap();
+    let database = database(dir.path());
     database.execute("UPDATE meta SET value = 9 WHERE name = 'format'", []).unwrap();
     database.execute("UPDATE meta SET value = '7.1' WHERE name = 'aspen_version'", []).unwrap();
     drop(database);
@@ -138,10 +135,6 @@ async fn damaged_pages_are_found_by_the_check() {
     machine.close().await.unwrap();
     drop(machine);
     let path = dir.path().join("state-1.db");
-    Connection::open(&path)
-        .unwrap()
-        .query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))
-        .unwrap();
     let mut bytes = std::fs::read(&path).unwrap();
     let middle = bytes.len() / 2 / 4096 * 4096;
     bytes[middle..middle + 64].fill(0xa5);
@@ -161,14 +154,8 @@ async fn one_directory_has_one_user() {
 
 #[tokio::test]
 async fn what_the_horizon_passed_is_removed() {
-    for format in [StateFormat::Checksummed, StateFormat::SortedRuns] {
-        remove_history(format).await;
-    }
-}
-
-async fn remove_history(format: StateFormat) {
     let dir = tempfile::tempdir().unwrap();
-    let machine = open_in(dir.path(), format);
+    let machine = open(dir.path());
     let large = "x".repeat(5_000);
     for index in 1..=20 {
         let delete = Operation::Delete { key: key(2) };
@@ -182,14 +169,12 @@ async fn remove_history(format: StateFormat) {
     // The maintenance after a flush ends before the next job of its thread.
     machine.flush().await.unwrap();
     machine.close().await.unwrap();
-    let database = Connection::open(dir.path().join("state-1.db")).unwrap();
-    KeyLayout::new(format).expose(&database).unwrap();
+    let database = database(dir.path());
     let count = |table: &str| -> i64 {
         database.query_row(&format!("SELECT count(*) FROM {table}"), [], |row| row.get(0)).unwrap()
     };
-    // In runs, a deletion waits for the next merge.
-    let keys =
-        if format == StateFormat::SortedRuns { "current WHERE version > 0" } else { "current" };
+    // A deletion waits for the next merge.
+    let keys = "current WHERE version > 0";
     assert_eq!((count(keys), count("undo"), count("large_value")), (1, 0, 1));
 }
 
@@ -199,7 +184,7 @@ async fn remove_history(format: StateFormat) {
 async fn the_room_of_what_was_removed_goes_back_to_the_disk() {
     let dir = tempfile::tempdir().unwrap();
     let options = StateOptions { flush_interval_ms: 1, ..options() };
-    let machine = SqliteStateMachine::open(dir.path(), GROUP, options).unwrap();
+    let machine = open_with(dir.path(), options);
     let large = "x".repeat(5_000);
     let puts = (0..100).map(|number| put(number, &large)).collect();
     machine.apply(vec![entry(1, vec![transaction(puts)])]).await.unwrap();
@@ -220,10 +205,10 @@ async fn the_room_of_what_was_removed_goes_back_to_the_disk() {
     assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
-async fn tables(format: StateFormat) -> Vec<String> {
+async fn tables() -> Vec<String> {
     let dir = tempfile::tempdir().unwrap();
-    open_in(dir.path(), format).close().await.unwrap();
-    let database = Connection::open(dir.path().join("state-1.db")).unwrap();
+    open(dir.path()).close().await.unwrap();
+    let database = database(dir.path());
     let pragma = |name| database.pragma_query_value(None, name, |row| row.get::<_, i64>(0));
     let pragmas = ["application_id", "page_size", "auto_vacuum"].map(|name| pragma(name).unwrap());
     assert_eq!(pragmas, [0x4153_504e, 4096, 2]);
@@ -242,11 +227,14 @@ async fn the_schema_is_pinned() {
     let version = "mod_revision integer, create_revision integer, version integer, lease integer, \
                    large integer, value blob";
     let expected = [
-        format!("current: key blob*, {version}"),
+        "block: id integer*, data blob".to_owned(),
         "ended_lease: lease integer*, ttl_ms integer, revision integer".to_owned(),
+        "kept_run: first_block integer*, end_block integer, bytes integer, until integer"
+            .to_owned(),
         "large_value: id integer*, value blob".to_owned(),
         "lease: lease integer*, grant_number integer, ttl_ms integer".to_owned(),
         "leased: lease integer*, key blob*".to_owned(),
+        "manifest: one integer*, version integer".to_owned(),
         "meta: name text*, value ".to_owned(),
         "part: revision integer*, id blob*, part blob".to_owned(),
         "pin: revision integer*, lease integer*".to_owned(),
@@ -256,19 +244,12 @@ async fn the_schema_is_pinned() {
          membership_marker blob, membership blob, lease_grants integer, abort_floor_ms integer, \
          parts_floor integer"
             .to_owned(),
+        "run: first_block integer*, segment blob, bytes integer, records integer, \
+         deletions integer, last_deletion integer, partitions blob"
+            .to_owned(),
         "session: client blob*, session blob".to_owned(),
         "txn: id blob*, state blob".to_owned(),
         format!("undo: revision integer*, key blob*, deletes integer, {version}"),
     ];
-    assert_eq!(tables(StateFormat::Checksummed).await, expected);
-    let runs = [
-        "block: id integer*, data blob",
-        "kept_run: first_block integer*, end_block integer, bytes integer, until integer",
-        "manifest: one integer*, version integer",
-        "run: first_block integer*, segment blob, bytes integer, records integer, \
-         deletions integer, last_deletion integer, partitions blob",
-    ];
-    let mut expected = [&expected[1..], &runs.map(String::from)].concat();
-    expected.sort_by_key(|table| table.replace(':', " "));
-    assert_eq!(tables(StateFormat::SortedRuns).await, expected);
+    assert_eq!(tables().await, expected);
 }

@@ -2,14 +2,13 @@
 
 use aspen_core::Revision;
 
-use super::support::{Work, apply_model, compare, open, open_in, some_revision};
-use crate::state::{MemoryTables, StateFormat, StateMachine, Tables};
+use super::old_formats::downgrade;
+use super::support::{Work, apply_model, compare, open, some_revision};
+use crate::state::{MemoryTables, StateMachine, Tables};
 
 async fn drive(seed: u64, keys: u32, steps: u32) {
     let dir = tempfile::tempdir().unwrap();
-    // One in three starts in the older format, and is migrated half way.
-    let format = if seed % 3 == 2 { StateFormat::Checksummed } else { StateFormat::SortedRuns };
-    let mut machine = open_in(dir.path(), format);
+    let mut machine = open(dir.path());
     let mut model = MemoryTables::new();
     let mut work = Work::new(seed, keys);
     let mut log = Vec::new();
@@ -28,8 +27,10 @@ async fn drive(seed: u64, keys: u32, steps: u32) {
             let flushed = machine.flush().await.unwrap();
             assert_eq!(flushed, machine.applied());
         }
-        if step == steps / 2 {
-            machine.migrate(StateFormat::SortedRuns).await.unwrap();
+        if step == steps / 2 && seed % 3 == 2 {
+            machine.close().await.unwrap();
+            downgrade(dir.path(), 6);
+            machine = open(dir.path());
         }
         if work.number(120) == 0 {
             machine = reopen(machine, dir.path(), &log).await;

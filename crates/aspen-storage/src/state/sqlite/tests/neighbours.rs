@@ -7,10 +7,9 @@ use std::sync::Arc;
 use aspen_core::SqlRequest;
 use rusqlite::Connection;
 
-use super::support::{entry, open, open_without_checksums, put, transaction};
+use super::support::{entry, open, put, transaction};
 use crate::state::StateMachine;
 use crate::state::sqlite::database_lock::DatabaseLock;
-use crate::state::sqlite::snapshot::install::switch_generation;
 use crate::state::sqlite::{SqliteStateMachine, check_dir};
 
 pub(super) async fn with_keys(dir: &Path, count: u32) -> Arc<SqliteStateMachine> {
@@ -69,15 +68,14 @@ async fn a_removed_write_ahead_log_is_reported_and_closing_saves_its_data() {
 #[tokio::test]
 async fn the_check_follows_the_generation() {
     let dir = tempfile::tempdir().unwrap();
-    let machine = open_without_checksums(dir.path());
-    machine.add_checksums().await.unwrap();
+    let machine = open(dir.path());
     machine.check_files().unwrap();
     machine.install_snapshot(machine.build_snapshot().await.unwrap().path).await.unwrap();
     machine.check_files().unwrap();
-    let (path, copy) = (dir.path().join("state-3.db"), dir.path().join("copy"));
+    let (path, copy) = (dir.path().join("state-2.db"), dir.path().join("copy"));
     fs::copy(&path, &copy).unwrap();
     fs::rename(&copy, &path).unwrap();
-    assert!(machine.check_files().unwrap_err().to_string().contains("state-3.db was replaced"));
+    assert!(machine.check_files().unwrap_err().to_string().contains("state-2.db was replaced"));
 }
 
 /// A Rust host shares Aspen's SQLite, so no lock refuses it. Its checkpoint writes no checksums.
@@ -94,10 +92,9 @@ async fn a_connection_of_the_host_may_outlive_the_state() {
 }
 
 #[tokio::test]
-async fn a_new_generation_is_locked_before_it_is_opened() {
+async fn a_new_generation_is_locked() {
     let dir = tempfile::tempdir().unwrap();
     let machine = open(dir.path());
-    fs::write(machine.core.files.building(2), "").unwrap();
-    let adopt = |path: &Path, _: &mut _| Err(DatabaseLock::acquire(path).unwrap_err());
-    assert!(switch_generation(&machine.core, &mut None, 2, adopt).unwrap_err().is_in_use());
+    machine.install_snapshot(machine.build_snapshot().await.unwrap().path).await.unwrap();
+    assert!(DatabaseLock::acquire(&dir.path().join("state-2.db")).unwrap_err().is_in_use());
 }

@@ -8,15 +8,15 @@ use aspen_core::{
 };
 use rusqlite::Connection;
 
-use super::support::{GROUP, compact, entry, key, open, open_in, options, put, transaction};
-use crate::state::sqlite::body::keys::KeyLayout;
+use super::support::{GROUP, compact, database, entry, key, open, options, put, transaction};
+use crate::state::sqlite::body::keys::KeyRuns;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::compaction::history::{compact_chunk, compacted_through, unsynced};
 use crate::state::sqlite::read::view::BodyView;
-use crate::state::sqlite::runs::{ExpiredThrough, Runs, Urgency};
-use crate::state::{StateError, StateFormat, StateMachine};
+use crate::state::sqlite::runs::{ExpiredThrough, Urgency};
+use crate::state::{StateError, StateMachine};
 
 const LEASE: LeaseId = LeaseId::new(7);
 
@@ -32,12 +32,8 @@ fn grant_and_pin() -> Vec<Proposal> {
 }
 
 fn rows(dir: &Path, table: &str) -> u64 {
-    let database = Connection::open(dir.join("state-1.db")).unwrap();
-    if Runs::new(0, |_| 0).snapshot(&database).is_ok() {
-        KeyLayout::new(StateFormat::SortedRuns).expose(&database).unwrap();
-    }
     let sql = format!("SELECT count(*) FROM {table}");
-    database.query_row(&sql, [], |row| row.get::<_, i64>(0)).unwrap().cast_unsigned()
+    database(dir).query_row(&sql, [], |row| row.get::<_, i64>(0)).unwrap().cast_unsigned()
 }
 
 /// Flushes, and waits for the maintenance that follows: it ends before the next flush begins.
@@ -88,15 +84,9 @@ async fn what_a_pin_holds_is_freed_when_it_ends() {
 /// leads to it, or a pin between the two would not find its key for a while.
 #[tokio::test]
 async fn a_pin_reads_the_same_between_the_chunks_of_compaction() {
-    for format in [StateFormat::Checksummed, StateFormat::SortedRuns] {
-        compact_in_chunks(format).await;
-    }
-}
-
-async fn compact_in_chunks(format: StateFormat) {
     const KEYS: u32 = 2_500;
     let dir = tempfile::tempdir().unwrap();
-    let (machine, keys) = (open_in(dir.path(), format), KeyLayout::new(format));
+    let (machine, keys) = (open(dir.path()), KeyRuns::new());
     let puts = |value: &str| transaction((0..KEYS).map(|n| put(n, value)).collect());
     let delete = || transaction(vec![Operation::DeleteRange { range: KeyRange::all() }]);
     let mut proposals = vec![puts("first"), delete(), puts("second")];
@@ -121,11 +111,9 @@ async fn compact_in_chunks(format: StateFormat) {
                 "{chunks} chunks"
             );
         }
-        let has_more =
-            compact_chunk(&connection, &keys, horizon, &pins, |all| all.div_ceil(2)).unwrap();
+        let has_more = compact_chunk(&connection, horizon, &pins, |all| all.div_ceil(2)).unwrap();
         let expired = ExpiredThrough(compacted_through(&connection, horizon).unwrap().get());
-        let reader = || Some(keys.runs()?.snapshot(&connection).unwrap().reader(&connection));
-        while let Some(reader) = reader()
+        while let reader = keys.run_reader(&connection).unwrap()
             && let Some(merge) = reader.due_merges(Urgency::Idle, expired).unwrap().pop()
         {
             let run = move || merge.run(&reader, u64::MAX).map(|fits| assert!(fits));
@@ -143,7 +131,7 @@ async fn compact_in_chunks(format: StateFormat) {
 
 /// How many keys a revision has. A scan must find each with the second value, and so must some
 /// point reads.
-fn read_at(connection: &Connection, layout: &KeyLayout, at: Revision, order: ScanOrder) -> u32 {
+fn read_at(connection: &Connection, layout: &KeyRuns, at: Revision, order: ScanOrder) -> u32 {
     let view = BodyView::begin(connection, layout).unwrap();
     let mut keys = Vec::new();
     let mut visit = |key: &[u8], version: crate::state::Version| {

@@ -99,7 +99,13 @@ async fn a_snapshot_of_another_group_is_refused() {
     let (source, _, _) = worked(from.path(), 1).await;
     let file = source.build_snapshot().await.unwrap();
     let meta = aspen_core::GroupId::META;
-    let target = SqliteStateMachine::open(to.path(), meta, super::support::options()).unwrap();
+    let target = SqliteStateMachine::open_in_format(
+        to.path(),
+        meta,
+        super::support::options(),
+        StateFormat::SortedRuns,
+    )
+    .unwrap();
     let error = target.install_snapshot(file.path).await.unwrap_err();
     assert!(matches!(error, StateError::Incompatible(_)), "{error}");
 }
@@ -116,23 +122,20 @@ async fn an_interrupted_install_leaves_the_old_or_the_new_state() {
     drop(target);
     let building = to.path().join("state-2.db.tmp");
     // While loading: an incomplete database.
-    schema::create(&building, GROUP, StateFormat::SortedRuns)
-        .unwrap()
-        .execute_batch("COMMIT")
-        .unwrap();
+    schema::create(&building, GROUP).unwrap().execute_batch("COMMIT").unwrap();
     let target = open(to.path());
     assert_eq!((target.applied(), target.revision()), old);
     target.close().await.unwrap();
     drop(target);
     // Loaded, not renamed.
-    install::load(&building, &file.path, GROUP, StateFormat::SortedRuns).unwrap();
+    install::load(&building, &file.path, GROUP).unwrap();
     let target = open(to.path());
     assert_eq!((target.applied(), target.revision()), old);
     assert!(!building.exists());
     target.close().await.unwrap();
     drop(target);
     // Renamed; the old files and the incoming one are still there.
-    install::load(&building, &file.path, GROUP, StateFormat::SortedRuns).unwrap();
+    install::load(&building, &file.path, GROUP).unwrap();
     std::fs::rename(&building, to.path().join("state-2.db")).unwrap();
     let target = open(to.path());
     assert_eq!((target.applied(), target.revision()), (source.applied(), source.revision()));

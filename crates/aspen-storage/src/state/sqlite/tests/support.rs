@@ -11,8 +11,12 @@ use aspen_core::{
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use rusqlite::{Connection, OpenFlags};
 
 use crate::state::apply::apply_batch;
+use crate::state::sqlite::body::keys::KeyRuns;
+use crate::state::sqlite::checksums::vfs;
+use crate::state::sqlite::files::Files;
 use crate::state::sqlite::{HEAD_BYTES_MIN, SqliteStateMachine, StateOptions};
 use crate::state::{
     Entry, EntryPayload, MemoryTables, Position, StateFormat, StateMachine, Tables,
@@ -30,16 +34,22 @@ pub(super) fn options() -> StateOptions {
 }
 
 pub(super) fn open(dir: &Path) -> Arc<SqliteStateMachine> {
-    open_in(dir, StateFormat::SortedRuns)
+    open_with(dir, options())
 }
 
-pub(super) fn open_in(dir: &Path, format: StateFormat) -> Arc<SqliteStateMachine> {
-    SqliteStateMachine::open_in_format(dir, GROUP, options(), format).unwrap()
+pub(super) fn open_with(dir: &Path, options: StateOptions) -> Arc<SqliteStateMachine> {
+    SqliteStateMachine::open_in_format(dir, GROUP, options, StateFormat::SortedRuns).unwrap()
 }
 
-/// For tests that change the file with plain SQLite.
-pub(super) fn open_without_checksums(dir: &Path) -> Arc<SqliteStateMachine> {
-    SqliteStateMachine::open(dir, GROUP, options()).unwrap()
+/// Connects to a state's database with valid checksums. It has the keys of this moment as `current`.
+pub(super) fn database(dir: &Path) -> Connection {
+    let files = Files::new(dir);
+    let path = files.database(files.generation().unwrap().unwrap());
+    let database = vfs::connect(&path, OpenFlags::SQLITE_OPEN_READ_WRITE).unwrap();
+    if database.table_exists(None, "block").unwrap() {
+        KeyRuns::new().expose(&database).unwrap();
+    }
+    database
 }
 
 pub(super) fn key(number: u32) -> Key {

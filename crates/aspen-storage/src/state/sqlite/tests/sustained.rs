@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use aspen_core::{Consistency, KeyRange, Operation, Revision, SqlRequest, runtime};
 
-use super::support::{GROUP, compact, entry, options, put, transaction};
+use super::support::{compact, entry, open_with, options, put, transaction};
 use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal::{self, FRAME_BYTES};
 use crate::state::sqlite::flush::checkpoint::{CHECKPOINT_PAGES, HELD_WAL_BYTES_MIN};
 use crate::state::sqlite::read::view::BodyView;
-use crate::state::{HEAD_BYTES_MIN, SqliteStateMachine, StateFormat, StateMachine, StateOptions};
+use crate::state::{HEAD_BYTES_MIN, SqliteStateMachine, StateMachine, StateOptions};
 
 const KEYS: u32 = 4_000;
 
@@ -21,21 +21,13 @@ const WAL_BYTES_MAX: u64 = (4 * CHECKPOINT_PAGES * FRAME_BYTES) as u64;
 
 /// Opens a large state whose write-ahead log is empty.
 async fn loaded(dir: &Path, flush_interval_ms: u64) -> Arc<SqliteStateMachine> {
-    loaded_in(dir, flush_interval_ms, StateFormat::SortedRuns).await
-}
-
-async fn loaded_in(
-    dir: &Path,
-    flush_interval_ms: u64,
-    format: StateFormat,
-) -> Arc<SqliteStateMachine> {
     let options = StateOptions { head_bytes_max: 1 << 20, flush_interval_ms, ..options() };
-    let open = || SqliteStateMachine::open_in_format(dir, GROUP, options.clone(), format);
-    let (machine, value) = (open().unwrap(), "v".repeat(500));
+    let open = || open_with(dir, options.clone());
+    let (machine, value) = (open(), "v".repeat(500));
     let load = (0..KEYS).map(|number| transaction(vec![put(number, &value)])).collect();
     machine.apply(vec![entry(1, load)]).await.unwrap();
     machine.close().await.unwrap();
-    open().unwrap()
+    open()
 }
 
 /// Overwrites scattered keys and keeps a short history. Returns the log's greatest length.
@@ -58,7 +50,7 @@ fn wal_bytes(machine: &SqliteStateMachine) -> u64 {
 #[tokio::test]
 async fn the_write_ahead_log_stays_short_while_reads_overlap() {
     let dir = tempfile::tempdir().unwrap();
-    let machine = loaded_in(dir.path(), 5_000, StateFormat::Checksummed).await;
+    let machine = loaded(dir.path(), 5).await;
     let connect = || schema::open(&machine.core.body().path, Role::Reader, &options()).unwrap();
     let (connections, mut view) = ([connect(), connect()], None);
     let read = async {
@@ -77,7 +69,7 @@ async fn the_write_ahead_log_stays_short_while_reads_overlap() {
 async fn small_memtables_get_short_checkpoints() {
     let dir = tempfile::tempdir().unwrap();
     let options = StateOptions { head_bytes_max: HEAD_BYTES_MIN, ..options() };
-    let machine = SqliteStateMachine::open(dir.path(), GROUP, options).unwrap();
+    let machine = open_with(dir.path(), options);
     // Each entry fills a memtable, and writes a few pages.
     let keys = HEAD_BYTES_MIN as u32 / 200;
     for index in 1..30 {
@@ -87,16 +79,6 @@ async fn small_memtables_get_short_checkpoints() {
     }
     let pages = wal_bytes(&machine) as usize / FRAME_BYTES;
     assert!(pages < CHECKPOINT_PAGES, "{pages}");
-}
-
-#[tokio::test]
-async fn compaction_keeps_up_with_a_writer_that_is_faster_than_flushes() {
-    let dir = tempfile::tempdir().unwrap();
-    let machine = loaded_in(dir.path(), 5_000, StateFormat::Checksummed).await;
-    let before = machine.size().total_bytes;
-    overwrite(&machine, 2..1_000).await;
-    // Without compaction, the history would be as large as the keys.
-    assert!(machine.size().total_bytes < before * 5 / 4, "{:?} after {before}", machine.size());
 }
 
 /// Waits until a state that gets no writes has shrunk to `bytes`.

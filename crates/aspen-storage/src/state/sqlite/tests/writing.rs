@@ -6,8 +6,8 @@ use std::time::Duration;
 use aspen_core::{Revision, Value, runtime};
 use rusqlite::Connection;
 
-use super::support::{GROUP, entry, key, open, options, position, put, transaction};
-use crate::state::sqlite::body::keys::KeyLayout;
+use super::support::{GROUP, entry, key, open, open_with, options, position, put, transaction};
+use crate::state::sqlite::body::keys::KeyRuns;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal;
@@ -15,10 +15,7 @@ use crate::state::sqlite::flush::write::{OldValues, write_frozen};
 use crate::state::sqlite::head::layers::{FrozenLayer, Layer};
 use crate::state::sqlite::read::view::BodyView;
 use crate::state::sqlite::snapshot::install::finish;
-use crate::state::{
-    AppliedState, Checksums, Live, SqliteStateMachine, StateError, StateFormat, StateMachine,
-    StateOptions,
-};
+use crate::state::{AppliedState, Live, StateError, StateMachine, StateOptions};
 
 fn frozen(keys: u32) -> FrozenLayer {
     let mut layer = Layer::default();
@@ -39,14 +36,14 @@ fn frozen(keys: u32) -> FrozenLayer {
 
 fn database(dir: &std::path::Path) -> Connection {
     let path = dir.join("db");
-    finish(schema::create(&path, GROUP, StateFormat::SortedRuns).unwrap(), &path).unwrap();
+    finish(schema::create(&path, GROUP).unwrap(), &path).unwrap();
     schema::open(&path, Role::Writer, &options()).unwrap()
 }
 
 #[test]
 fn a_flush_that_does_not_fit_changes_nothing_and_succeeds_later() {
     let dir = tempfile::tempdir().unwrap();
-    let (connection, keys) = (database(dir.path()), KeyLayout::new(StateFormat::SortedRuns));
+    let (connection, keys) = (database(dir.path()), KeyRuns::new());
     let full: u32 =
         connection.query_row("PRAGMA max_page_count = 60", [], |row| row.get(0)).unwrap();
     assert_eq!(full, 60);
@@ -72,7 +69,7 @@ fn a_flush_that_does_not_fit_changes_nothing_and_succeeds_later() {
 #[test]
 fn a_layer_written_twice_is_written_once() {
     let dir = tempfile::tempdir().unwrap();
-    let (connection, keys) = (database(dir.path()), KeyLayout::new(StateFormat::SortedRuns));
+    let (connection, keys) = (database(dir.path()), KeyRuns::new());
     let frozen = frozen(10);
     write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None), 1_000).unwrap();
     write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None), 1_000).unwrap();
@@ -109,7 +106,7 @@ async fn a_flush_on_request_ends_while_the_head_fills_faster_than_it_is_flushed(
 async fn the_write_ahead_log_shrinks_after_a_burst_and_is_not_part_of_the_size() {
     let (dir, options) =
         (tempfile::tempdir().unwrap(), StateOptions { flush_interval_ms: 20, ..options() });
-    let machine = SqliteStateMachine::open_with(dir.path(), GROUP, options, Checksums::On).unwrap();
+    let machine = open_with(dir.path(), options);
     let burst = (0..10).map(|number| put(number, &"v".repeat(100_000))).collect();
     machine.apply(vec![entry(1, vec![transaction(burst)])]).await.unwrap();
     machine.flush().await.unwrap();

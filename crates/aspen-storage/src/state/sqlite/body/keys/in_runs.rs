@@ -1,4 +1,4 @@
-//! Keys as records of sorted runs: the layout of format 7.
+//! Keys as records of sorted runs.
 //!
 //! A record's sequence number is its `mod_revision`. Its attributes are varints: flags, the
 //! version, the `create_revision`, and as the flags say, the lease and the id of a large value.
@@ -6,7 +6,6 @@
 use aspen_core::{KeyRange, LeaseId, Revision, ScanOrder};
 use bytes::Bytes;
 
-use super::{KeyReader, KeyWriter, VisitStored};
 use crate::state::StateError;
 use crate::state::sqlite::body::key_state::{Content, StoredVersion};
 use crate::state::sqlite::body::schema::INLINE_BYTES_MAX;
@@ -60,14 +59,18 @@ fn encode(version: &StoredVersion, is_first: bool, out: &mut Vec<u8>) {
     numbers.into_iter().chain(lease).chain(large).for_each(|number| put_varint(out, number));
 }
 
-pub(super) struct KeysInRuns<'c>(pub(super) RunReader<'c>);
+/// Is called with each key and its version, and returns whether to continue.
+type VisitStored<'a> = dyn FnMut(&[u8], StoredVersion) -> Result<bool, StateError> + 'a;
 
-impl KeyReader for KeysInRuns<'_> {
-    fn get(&self, key: &[u8], _: bool) -> Result<Option<StoredVersion>, StateError> {
+/// Reads keys within one transaction. Values stay in their runs unless they are asked for.
+pub(crate) struct KeyReader<'c>(pub(super) RunReader<'c>);
+
+impl KeyReader<'_> {
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<StoredVersion>, StateError> {
         self.0.get(key, |found| Ok(decode(found.record, found.value)?)).map_err(from_sql)
     }
 
-    fn scan(
+    pub(crate) fn scan(
         &self,
         range: &KeyRange,
         order: ScanOrder,
@@ -77,7 +80,9 @@ impl KeyReader for KeysInRuns<'_> {
         self.scan_for(Revision::new(u64::MAX), range, order, with_values, visit)
     }
 
-    fn scan_for(
+    /// Like [`KeyReader::scan`], for a reader of an earlier revision. Keys that did not exist then
+    /// may be left out or have an older version, and later versions may lack their contents.
+    pub(crate) fn scan_for(
         &self,
         at: Revision,
         range: &KeyRange,
@@ -106,12 +111,14 @@ impl KeyReader for KeysInRuns<'_> {
         Ok(())
     }
 
-    fn value(&self, place: ValuePlace) -> Result<Bytes, StateError> {
+    /// Reads a value that an undo row refers to.
+    pub(crate) fn value(&self, place: ValuePlace) -> Result<Bytes, StateError> {
         self.0.value(place).map_err(from_sql)
     }
 }
 
-pub(super) struct KeysIntoRuns<'c> {
+/// Changes keys within one transaction, each at most once and in ascending order.
+pub(crate) struct KeyWriter<'c> {
     writer: BatchWriter<'c>,
     /// Whether undo rows may refer to values in bases, instead of copying them.
     keeps_bases: bool,
@@ -121,17 +128,21 @@ pub(super) struct KeysIntoRuns<'c> {
     looked_up: (Vec<u8>, u64),
 }
 
-impl<'c> KeysIntoRuns<'c> {
+impl<'c> KeyWriter<'c> {
     pub(super) fn new(writer: BatchWriter<'c>, keys: usize) -> rusqlite::Result<Self> {
         let keeps_bases = keys >= KEEPING_KEYS_MIN && writer.reader().may_keep_more()?;
         let (attributes, looked_up) = Default::default();
         Ok(Self { writer, keeps_bases, keeps_all_runs: false, attributes, looked_up })
     }
-}
 
-impl KeyWriter for KeysIntoRuns<'_> {
+    /// Returns the version that a revision is about to replace, in the form for its undo row.
+    ///
     /// Only a base is worth keeping. Newer runs are merged soon, with few of their values replaced.
-    fn replaced(&mut self, key: &[u8], at: Revision) -> Result<Option<StoredVersion>, StateError> {
+    pub(crate) fn replaced(
+        &mut self,
+        key: &[u8],
+        at: Revision,
+    ) -> Result<Option<StoredVersion>, StateError> {
         key.clone_into(&mut self.looked_up.0);
         self.looked_up.1 = at.get();
         let read = |found: Found<'_>| {
@@ -153,11 +164,12 @@ impl KeyWriter for KeysIntoRuns<'_> {
         Ok(Some(version))
     }
 
-    fn leave_values_in_place(&mut self) {
+    /// Makes `replaced` refer to values instead of copying them.
+    pub(crate) fn leave_values_in_place(&mut self) {
         self.keeps_all_runs = true;
     }
 
-    fn put(&mut self, key: &[u8], version: &StoredVersion) -> Result<(), StateError> {
+    pub(crate) fn put(&mut self, key: &[u8], version: &StoredVersion) -> Result<(), StateError> {
         self.attributes.clear();
         let is_first = self.looked_up.1 == version.create_revision.get() && self.looked_up.0 == key;
         encode(version, is_first, &mut self.attributes);
@@ -171,11 +183,7 @@ impl KeyWriter for KeysIntoRuns<'_> {
         self.writer.push(record, value).map_err(from_sql)
     }
 
-    fn remove(&mut self, key: &[u8], deleted_at: Revision) -> Result<(), StateError> {
-        self.put(key, &StoredVersion::deletion(deleted_at))
-    }
-
-    fn finish(self: Box<Self>) -> Result<(), StateError> {
+    pub(crate) fn finish(self) -> Result<(), StateError> {
         self.writer.finish().map_err(from_sql)
     }
 }

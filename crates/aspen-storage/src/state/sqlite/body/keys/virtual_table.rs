@@ -1,4 +1,4 @@
-//! Sorted runs as the virtual table `current`, so that the same SQL serves all formats.
+//! Sorted runs as the virtual table `current`.
 
 use std::ffi::{CString, c_int};
 use std::sync::Arc;

@@ -20,8 +20,9 @@ use super::history::History;
 use super::power::capture_files;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::SqliteStateMachine;
-use crate::state::sqlite::tests::support::{open, open_without_checksums};
-use crate::state::{AppliedState, StateFormat, StateMachine};
+use crate::state::sqlite::tests::old_formats::downgrade;
+use crate::state::sqlite::tests::support::open;
+use crate::state::{AppliedState, StateMachine};
 
 /// The environment variable that names the workspace of a child process.
 const WORKSPACE: &str = "ASPEN_TEST_CRASH_WORKSPACE";
@@ -42,8 +43,8 @@ pub(super) struct ChildPlan {
     pub(super) calls_per_snapshot: u64,
     /// Install this snapshot when half of the entries that it covers are applied.
     pub(super) install: Option<(PathBuf, u64)>,
-    /// Start without checksums, and migrate after this many calls; 0 to start with them.
-    pub(super) calls_without_checksums: u64,
+    /// After this many calls, reopen the state as one of an older format; 0 for never.
+    pub(super) calls_before_rewrite: u64,
     pub(super) end: Termination,
 }
 
@@ -71,7 +72,7 @@ impl ChildPlan {
             calls_per_flush: 5,
             calls_per_snapshot: 0,
             install: None,
-            calls_without_checksums: 0,
+            calls_before_rewrite: 0,
             end,
         }
     }
@@ -186,10 +187,7 @@ async fn work_until_killed() {
 }
 
 async fn work(dir: &Path, plan: &ChildPlan, history: &History, mut progress: ProgressFile) {
-    let machine = match plan.calls_without_checksums {
-        0 => open(dir),
-        _ => open_without_checksums(dir),
-    };
+    let mut machine = open(dir);
     let mut next = index(&machine.applied());
     let mut calls = 0;
     while next < history.end() {
@@ -203,8 +201,11 @@ async fn work(dir: &Path, plan: &ChildPlan, history: &History, mut progress: Pro
         progress.report("submitted", upto);
         machine.apply(history.between(next, upto).to_vec()).await.unwrap();
         (next, calls) = (upto, calls + 1);
-        if calls == plan.calls_without_checksums {
-            machine.migrate(StateFormat::SortedRuns).await.unwrap();
+        if calls == plan.calls_before_rewrite {
+            machine.close().await.unwrap();
+            progress.report("durable", next);
+            downgrade(dir, 5);
+            machine = open(dir);
         }
         if is_due(calls, plan.calls_per_flush) {
             progress.report("durable", index(&machine.flush().await.unwrap()));

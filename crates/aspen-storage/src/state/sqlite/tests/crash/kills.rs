@@ -123,13 +123,12 @@ async fn killed_while_it_goes_over_to_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_while_it_migrates() {
+async fn killed_while_it_rewrites_an_older_format() {
     use FaultPoint::{FlushCommitted, InstallNamed, InstallRow, InstallSynced, ReplacedRemoved};
-    // Two calls after the last flush are only in memory during the copy.
-    let plan = |end| ChildPlan { calls_without_checksums: 12, ..write(end) };
+    let plan = |end| ChildPlan { calls_before_rewrite: 12, ..write(end) };
     kill_at(&[InstallRow, InstallSynced, InstallNamed], &[1], plan).await;
     kill_at(&[ReplacedRemoved], &[4, 5, 6], plan).await;
-    kill_at(&[FlushCommitted], &[4], plan).await;
+    kill_at(&[FlushCommitted], &[5], plan).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

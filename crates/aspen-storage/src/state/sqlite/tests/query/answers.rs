@@ -244,41 +244,43 @@ async fn queries_go_on_after_a_snapshot_replaced_the_body() {
     assert!(ask(&machine, "SELECT 1").await.is_err());
 }
 
-/// The table of the older format is the reference for the virtual table over sorted runs.
+/// A copy in an ordinary table is the reference for the virtual table over sorted runs.
 #[tokio::test]
-async fn searches_of_raw_keys_are_equal_in_both_formats() {
-    use super::super::support::{Work, open_in};
-    use crate::state::StateFormat::{Checksummed, SortedRuns};
+async fn searches_of_the_sorted_runs_are_equal_to_those_of_a_table() {
+    use super::super::support::{Work, database, open};
 
-    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let machines = [open_in(dirs[0].path(), Checksummed), open_in(dirs[1].path(), SortedRuns)];
-    let mut work = Work::new(1, 80);
+    let dir = tempfile::tempdir().unwrap();
+    let (machine, mut work) = (open(dir.path()), Work::new(1, 80));
     for number in 0..120 {
-        let entry = work.entry(machines[0].revision());
-        for machine in &machines {
-            machine.apply(vec![entry.clone()]).await.unwrap();
-            if number % 4 == 0 {
-                machine.flush().await.unwrap();
-            }
+        machine.apply(vec![work.entry(machine.revision())]).await.unwrap();
+        if number % 4 == 0 {
+            machine.flush().await.unwrap();
         }
     }
+    machine.close().await.unwrap();
+    let database = database(dir.path());
+    database.execute_batch("CREATE TEMP TABLE copy AS SELECT * FROM current").unwrap();
+    let keys = |table: &str, rest: &str| -> Vec<Vec<u8>> {
+        let mut select = database.prepare(&format!("SELECT key FROM {table} {rest}")).unwrap();
+        select.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
+    };
     let values =
         ["CAST('key-00020' AS BLOB)", "CAST('key-0004' AS BLOB)", "x''", "'key'", "7", "NULL"];
     let operators = ["=", "<", "<=", ">", ">=", "IN"];
     let conditions = operators.map(|it| values.map(|value| format!("key {it} ({value})"))).concat();
-    let mut queries = vec!["SELECT * FROM kv_history ORDER BY key, revision".to_owned()];
+    let mut queries = Vec::new();
     for (number, first) in conditions.iter().enumerate() {
         let (second, order) = (&conditions[number * 7 % 25], ["ASC", "DESC"][number % 2]);
         for filter in
             [first.clone(), format!("{first} AND {second}"), format!("{first} OR {second}")]
         {
-            queries.push(format!("SELECT * FROM kv_raw WHERE {filter} ORDER BY key {order}"));
+            queries.push(format!("WHERE {filter} ORDER BY key {order}"));
         }
     }
     let mut rows = 0;
     for query in queries {
-        let expected = ask(&machines[0], &query).await.unwrap().rows;
-        assert_eq!(ask(&machines[1], &query).await.unwrap().rows, expected, "{query}");
+        let expected = keys("copy", &query);
+        assert_eq!(keys("current", &query), expected, "{query}");
         rows += expected.len();
     }
     assert!(rows > 1_000, "{rows}");
