@@ -2,6 +2,7 @@
 
 import inspect
 import pickle
+import re
 from contextlib import AsyncExitStack
 from datetime import datetime, timedelta, timezone
 from uuid import UUID
@@ -21,7 +22,7 @@ def db(either):
 @pytest.mark.parametrize("name", aio.__all__)
 def test_both_apis_have_the_same_documented_names(name):
     def parameters(function):
-        assert function.__doc__
+        assert function.__doc__ and not re.search(r"\b(await|async|coroutine)", function.__doc__)
         return [
             (p.name, p.kind, p.default) for p in inspect.signature(function).parameters.values()
         ]

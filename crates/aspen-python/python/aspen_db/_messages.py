@@ -33,30 +33,6 @@ class DeadLetter:
         return json.loads(self.body)
 
 
-class MessageBase:
-    def __init__(self, native: _native.Message) -> None:
-        self._handle = native
-
-    @property
-    def id(self) -> int:
-        """The id, which is the same in every delivery."""
-        return self._handle.id
-
-    @property
-    def body(self) -> bytes:
-        """The bytes that were sent."""
-        return self._handle.body
-
-    @property
-    def attempt(self) -> int:
-        """How often the message has been delivered, starting at 1."""
-        return self._handle.attempt
-
-    def json(self) -> Any:
-        """Decode the body as JSON."""
-        return json.loads(self.body)
-
-
 class TransactionQueue:
     """A queue in a transaction; see `Transaction.queue`."""
 
@@ -84,6 +60,7 @@ def encode_body(body: object) -> Data:
 
 
 def native_message(message: object) -> _native.Message:
-    if not isinstance(message, MessageBase):
+    native = getattr(message, "_handle", None)
+    if not isinstance(native, _native.Message):
         raise TypeError(f"expected the result of queue.receive(), not {message!r}")
-    return message._handle
+    return native

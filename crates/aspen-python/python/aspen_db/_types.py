@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from os import PathLike
-from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Protocol, TypeAlias, TypeVar
 from uuid import UUID
 
 K = TypeVar("K")
@@ -13,6 +13,8 @@ T = TypeVar("T")
 
 if TYPE_CHECKING:
     import typing_extensions
+
+    from aspen_db._native import Call
 
     # The default keeps a bare `Collection` valid. Python has defaults only from 3.13.
     D = typing_extensions.TypeVar("D", default="Document")
@@ -27,6 +29,13 @@ Rights: TypeAlias = Literal["read", "write", "admin"]
 
 # Marks an argument that was not given, where None is a valid one.
 MISSING: Any = object()
+
+
+class Cursor(Protocol[T]):
+    """A scan's source. `take` returns an empty list if it needs `fill`, and None at the end."""
+
+    def fill(self) -> "Call[bool]": ...
+    def take(self) -> list[T] | None: ...
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,1 +1,1 @@
-"""The blocking API. Its docstrings also serve `aspen_db.aio`."""
+"""The blocking API. All but `calls` and `mapping` is generated from `aspen_db.aio`."""

@@ -1,3 +1,4 @@
+# Generated from aio/_bulk.py by `cargo xtask python --generate`. Do not edit.
 """Running the transactions of a change of many documents."""
 
 from collections.abc import Callable
@@ -5,6 +6,7 @@ from collections.abc import Callable
 from aspen_db import _native
 from aspen_db._base import add_note
 from aspen_db._blocking.attempts import transact
+from aspen_db._blocking.calls import notify, wait
 from aspen_db._scope import OUTSIDE
 from aspen_db._types import Document, Progress
 from aspen_db.errors import OutcomeUnknownError
@@ -20,20 +22,20 @@ def run_bulk(
 
     def step(tx: _native.Transaction) -> None:
         if revise is None:
-            run.delete(tx).wait()
+            wait(run.delete(tx))
         else:
-            run.write(tx, [revise(stored) for stored in run.read(tx).wait()]).wait()
+            wait(run.write(tx, [revise(stored) for stored in wait(run.read(tx))]))
 
     progress = Progress(0, 0)
-    while run.next_step().wait():
+    while wait(run.next_step()):
         try:
             transact(db, step, OUTSIDE)
         except Exception as error:
-            if place := run.failed(isinstance(error, OutcomeUnknownError)).wait():
+            if place := wait(run.failed(isinstance(error, OutcomeUnknownError))):
                 add_note(error, place)
                 raise
         else:
-            progress = Progress(*run.committed().wait())
+            progress = Progress(*wait(run.committed()))
             if observe:
-                observe(progress)
+                notify(observe, progress)
     return progress

@@ -1,3 +1,4 @@
+# Generated from aio/_database.py by `cargo xtask python --generate`. Do not edit.
 """The handle of a database."""
 
 from __future__ import annotations
@@ -11,10 +12,11 @@ from aspen_db import _logging, _native
 from aspen_db._backups import BackupReport, encode_moment
 from aspen_db._base import in_time, wrap_body
 from aspen_db._blocking.attempts import transact
+from aspen_db._blocking.calls import acquiring, mapped, scan, wait
 from aspen_db._blocking.coordination import Election, Guard, Queue
 from aspen_db._blocking.documents import Collection, open_collection
 from aspen_db._blocking.snapshot import Snapshot
-from aspen_db._blocking.streams import Feed, scan
+from aspen_db._blocking.streams import Feed
 from aspen_db._blocking.table import Table
 from aspen_db._blocking.time_series import TimeSeries
 from aspen_db._blocking.transaction import Transaction
@@ -29,6 +31,7 @@ from aspen_db._types import Data, Document, Duration, Path, Rights, Rows, T, sev
 P = ParamSpec("P")
 
 
+@acquiring
 def open(
     path: Path,
     *,
@@ -56,19 +59,21 @@ def open(
     """
     network = listen, cookie, node_id, join
     call = open_directory(path, shared, shards, *network, request_timeout, settings)
-    return Database(call.wait())
+    return Database(wait(call))
 
 
+@acquiring
 def connect(ticket: str, *, request_timeout: Duration | None = None) -> Database:
     """Connect to a cluster, with a ticket from `aspen ticket` or `Database.ticket`."""
     _logging.start()
-    return Database(_native.connect(ticket, request_timeout).wait())
+    return Database(wait(_native.connect(ticket, request_timeout)))
 
 
+@acquiring
 def memory(*, shards: int = 1) -> Database:
     """Create an empty database in memory."""
     _logging.start()
-    return Database(_native.memory(shards).wait())
+    return Database(wait(_native.memory(shards)))
 
 
 class Database:
@@ -84,15 +89,15 @@ class Database:
 
     def get(self, key: Data) -> bytes | None:
         """Return the value of a key, or None if it does not exist."""
-        return self._handle.get(key).wait()
+        return wait(self._handle.get(key))
 
     def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Return the values of several keys, in the same order, with one request for each shard."""
-        return self._handle.get_many(several(keys)).wait()
+        return wait(self._handle.get_many(several(keys)))
 
     def get_number(self, key: Data) -> int | None:
         """Return the integer in a key, or None if it does not exist; see `Database.add`."""
-        return self._handle.get_number(key).wait()
+        return wait(self._handle.get_number(key))
 
     def put(
         self,
@@ -109,7 +114,7 @@ class Database:
         the time at which the key expires. `keep_ttl` leaves the key's expiry as it is.
         """
         warn_if_in_transaction("tx.put")
-        self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl)).wait()
+        wait(self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl)))
 
     def put_if_absent(
         self,
@@ -121,28 +126,28 @@ class Database:
     ) -> bool:
         """Set a key only if it does not exist. Return whether it was set."""
         warn_if_in_transaction("tx.get and tx.put")
-        return self._handle.put_if_absent(key, value, expiry(ttl, expires_at)).wait()
+        return wait(self._handle.put_if_absent(key, value, expiry(ttl, expires_at)))
 
     def ttl(self, key: Data) -> float | None:
         """Return the seconds until a key expires, or None if it is permanent or missing."""
-        return self._handle.ttl(key).wait()
+        return wait(self._handle.ttl(key))
 
     def expire(
         self, key: Data, ttl: Duration | None = None, *, expires_at: datetime | None = None
     ) -> bool:
         """Give a key a new expiry. Return whether it exists."""
         warn_if_in_transaction("tx.put")
-        return self._handle.expire(key, new_expiry(ttl, expires_at)).wait()
+        return wait(self._handle.expire(key, new_expiry(ttl, expires_at)))
 
     def persist(self, key: Data) -> bool:
         """Remove a key's expiry. Return whether it exists."""
         warn_if_in_transaction("tx.put")
-        return self._handle.expire(key, None).wait()
+        return wait(self._handle.expire(key, None))
 
     def compare_and_swap(self, key: Data, expected: Data, value: Data) -> bool:
         """Set a key only if its value is `expected`. Return whether it was set."""
         warn_if_in_transaction("tx.get and tx.put")
-        return self._handle.compare_and_swap(key, expected, value).wait()
+        return wait(self._handle.compare_and_swap(key, expected, value))
 
     def add(self, key: Data, delta: int = 1) -> int:
         """Add to the integer in a key atomically, and return the sum. The key keeps its TTL.
@@ -151,12 +156,12 @@ class Database:
         `get_number` reads both forms.
         """
         warn_if_in_transaction("tx.add")
-        return self._handle.add(key, delta).wait()
+        return wait(self._handle.add(key, delta))
 
     def delete(self, key: Data) -> bool:
         """Delete a key. Return whether it existed."""
         warn_if_in_transaction("tx.delete")
-        return self._handle.delete(key).wait()
+        return wait(self._handle.delete(key))
 
     def delete_prefix(self, prefix: Data) -> None:
         """Delete the plain keys that start with a prefix, atomically; at most 100,000 a shard.
@@ -165,7 +170,7 @@ class Database:
         refused if it is empty, names a layer's keys, or covers another namespace's layers.
         """
         warn_if_in_transaction("tx.delete_prefix")
-        self._handle.delete_prefix(prefix).wait()
+        wait(self._handle.delete_prefix(prefix))
 
     def range(
         self,
@@ -185,7 +190,11 @@ class Database:
         return scan(self._handle.prefix(prefix, (reverse, limit)))
 
     def transact(
-        self, body: Callable[Concatenate[Transaction, P], T], /, *args: P.args, **kwargs: P.kwargs
+        self,
+        body: Callable[Concatenate[Transaction, P], T],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
     ) -> T:
         """Run `body(tx, *args, **kwargs)` in a serializable transaction, and return its result.
 
@@ -206,13 +215,14 @@ class Database:
 
         return wrap_body(run, body)
 
+    @acquiring
     def snapshot(self) -> Snapshot:
         """Take a snapshot of everything that this handle may read, in any namespace.
 
         It includes every write that was acknowledged before the call. On several shards, taking it
         may briefly delay writers. Reading from it never does.
         """
-        return Snapshot(_native.Snapshot.take(self._handle).wait())
+        return Snapshot(wait(_native.Snapshot.take(self._handle)))
 
     @overload
     def table(self, name: str, *, model: type[T]) -> Table[Any, T]: ...
@@ -227,8 +237,9 @@ class Database:
 
     def table_names(self) -> list[str]:
         """Return the names of the tables that have entries, in order. This is not a snapshot."""
-        return self._handle.table_names().wait()
+        return wait(self._handle.table_names())
 
+    @acquiring
     def watch(
         self,
         prefix: Data,
@@ -242,27 +253,29 @@ class Database:
         Unless it resumes, `initial` first delivers all that exists, however long that takes.
         With `previous`, each change has the earlier value.
         """
-        return Feed(self._handle.watch(prefix, (after, initial, previous)).wait())
+        return Feed(wait(self._handle.watch(prefix, (after, initial, previous))))
 
+    @acquiring
     def watch_key(self, key: Data, *, after: str | None = None) -> Feed[bytes, bytes]:
         """Watch exactly one key."""
-        return Feed(self._handle.watch_key(key, after).wait())
+        return Feed(wait(self._handle.watch_key(key, after)))
 
     def snapshot_and_watch(
         self, prefix: Data
     ) -> tuple[Iterator[tuple[bytes, bytes]], Feed[bytes, bytes]]:
         """Return the keys under a prefix, and every later change, with no gap or overlap."""
-        current, later = self._handle.snapshot_and_watch(prefix).wait()
+        current, later = wait(self._handle.snapshot_and_watch(prefix))
         return scan(current), Feed(later)
 
+    @acquiring
     def lock(self, name: Data, timeout: Duration | None = None) -> Guard:
         """Wait for a lock, or raise TimeoutError. Locks are fair, and not reentrant."""
-        guard = _native.Guard.lock(self._handle, name, timeout).wait()
+        guard = wait(_native.Guard.lock(self._handle, name, timeout))
         return Guard(in_time(guard, f"lock {name!r}"))
 
     def try_lock(self, name: Data) -> Guard | None:
         """Take a lock if it is free, or return None."""
-        guard = _native.Guard.lock(self._handle, name, 0).wait()
+        guard = wait(_native.Guard.lock(self._handle, name, 0))
         return Guard(guard) if guard else None
 
     def election(self, name: Data) -> Election:
@@ -334,16 +347,16 @@ class Database:
 
     def collection_names(self) -> list[str]:
         """Return the names of the collections, in order."""
-        return self._handle.collection_names().wait()
+        return wait(self._handle.collection_names())
 
     def drop_collection(self, name: str) -> bool:
         """Drop a collection, and return whether it existed. If interrupted, call it again."""
         warn_if_in_transaction("it before or after the transaction")
-        return self._handle.drop_collection(name).wait()
+        return wait(self._handle.drop_collection(name))
 
     def time_series(self, name: str) -> TimeSeries:
         """Open a collection of time series, creating it if needed."""
-        return TimeSeries(_native.TimeSeries.open(self._handle, name).wait())
+        return TimeSeries(wait(_native.TimeSeries.open(self._handle, name)))
 
     def sql(self, query: str, params: Params = ()) -> Rows:
         """Run a read-only SQLite query over the view `kv`, the tables and the collections.
@@ -351,14 +364,14 @@ class Database:
         `params` is a sequence of values for `?`, or a mapping for `:name`. The result may have up
         to 10,000 rows; `sql_pages` reads more.
         """
-        return PageReader().read(self._handle.sql(query, arguments(params)).wait())
+        return PageReader().read(wait(self._handle.sql(query, arguments(params))))
 
     def sql_pages(self, query: str, params: Params = ()) -> Iterator[Rows]:
         """Stream a result of any length, in one or more pages of up to 10,000 rows.
 
         All pages show one state, which expires with the history, by default after five minutes.
         """
-        return map(PageReader().read, scan(self._handle.sql_pages(query, arguments(params))))
+        return mapped(PageReader().read, scan(self._handle.sql_pages(query, arguments(params))))
 
     def namespace(self, prefix: Data) -> Database:
         """Return a handle that keeps everything but plain keys under a prefix.
@@ -377,7 +390,7 @@ class Database:
 
     def backup(self, path: Path) -> BackupReport:
         """Write a consistent backup to a file or an s3:// URL. Return the number of keys."""
-        return BackupReport(*self._handle.backup(fspath(path)).wait())
+        return BackupReport(*wait(self._handle.backup(fspath(path))))
 
     def restore(
         self,
@@ -394,16 +407,16 @@ class Database:
         database must be empty, unless only a `prefix` or a `collection` is restored.
         """
         call = self._handle.restore(fspath(path), encode_moment(at), branch, prefix, collection)
-        return BackupReport(*call.wait())
+        return BackupReport(*wait(call))
 
     def ticket(self, rights: Rights) -> str:
         """Issue a ticket to connect or join with. An embedded database needs `listen` for this."""
-        return self._handle.ticket(rights).wait()
+        return wait(self._handle.ticket(rights))
 
     def close(self) -> None:
         """Release this handle's locks, and close it with its namespaces. Exiting does so too."""
         if call := self._handle.close():
-            call.wait()
+            wait(call)
 
     def __enter__(self) -> Database:
         return self

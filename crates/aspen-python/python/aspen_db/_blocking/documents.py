@@ -1,14 +1,16 @@
+# Generated from aio/_documents.py by `cargo xtask python --generate`. Do not edit.
 """Collections of documents."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Generic
+from typing import TYPE_CHECKING, Any, Generic
 
 from aspen_db import _native
 from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.bulk import run_bulk
-from aspen_db._blocking.streams import Feed, scan
+from aspen_db._blocking.calls import acquiring, exclusive, mapped, must_await, scan, wait
+from aspen_db._blocking.streams import Feed
 from aspen_db._codec import DocumentCodec, decode_cursor, id_text
 from aspen_db._query import Index, Where
 from aspen_db._scope import warn_if_in_transaction
@@ -30,7 +32,7 @@ class _DocumentReads(Generic[D]):
     def get_many(self, ids: Iterable[Id]) -> list[D | None]:
         """Return the documents with these ids, in the same order, with None for missing ones."""
         call = self._handle.get_many([id_text(id) for id in several(ids)])
-        return self._codec.decode_each(call.wait())
+        return self._codec.decode_each(wait(call))
 
     def find(
         self,
@@ -49,7 +51,7 @@ class _DocumentReads(Generic[D]):
         raises InvalidError.
         """
         cursor = self._using(index).find(self._query(where, order_by, limit, index))
-        return map(self._codec.decode, scan(cursor))
+        return mapped(self._codec.decode, scan(cursor))
 
     def find_one(
         self, where: Where = None, *, order_by: str | Iterable[str] = (), index: str | None = None
@@ -59,7 +61,7 @@ class _DocumentReads(Generic[D]):
 
     def count(self, where: Where = None, *, index: str | None = None) -> int:
         """Count the matching documents."""
-        return self._using(index).count(self._query(where, (), None, index)).wait()
+        return wait(self._using(index).count(self._query(where, (), None, index)))
 
     def explain(
         self,
@@ -70,7 +72,7 @@ class _DocumentReads(Generic[D]):
         index: str | None = None,
     ) -> str:
         """Describe how `find` would run, and which index it would use."""
-        return self._using(index).explain(self._query(where, order_by, limit, index)).wait()
+        return wait(self._using(index).explain(self._query(where, order_by, limit, index)))
 
     def _using(self, index: str | None) -> _native.Collection:
         return self._handle if index is None else self._handle.using_index(index)
@@ -87,24 +89,24 @@ class _Documents(_DocumentReads[D]):
         Raises DuplicateError if the id or a unique value is taken.
         """
         self._before("insert")
-        [inserted] = self._handle.insert_many([self._encode(document, id)]).wait()
+        [inserted] = wait(self._handle.insert_many([self._encode(document, id)]))
         return inserted
 
     def insert_many(self, documents: Iterable[D | Mapping[str, Any]]) -> list[str]:
         """Insert all documents or none, within the limits of one transaction. Return their ids."""
         self._before("insert_many")
         batch = [self._encode(document, None) for document in documents]
-        return self._handle.insert_many(batch).wait()
+        return wait(self._handle.insert_many(batch))
 
     def put(self, id: Id, document: D | Mapping[str, Any]) -> None:
         """Insert or replace a document."""
         self._before("put")
-        self._handle.put(id_text(id), self._encode(document, id)[1]).wait()
+        wait(self._handle.put(id_text(id), self._encode(document, id)[1]))
 
     def delete(self, id: Id) -> bool:
         """Delete a document. Return whether it existed."""
         self._before("delete")
-        return self._handle.delete(id_text(id)).wait()
+        return wait(self._handle.delete(id_text(id)))
 
     def _encode(self, document: object, id: Id | None) -> tuple[str, Any]:
         return self._codec.encode(document, id, self._handle.generate_id)
@@ -117,20 +119,32 @@ class _Documents(_DocumentReads[D]):
 class TransactionCollection(_Documents[D]):
     """A collection within a transaction; see `Transaction.collection`."""
 
+    _tx: _native.Transaction
+
+    # Type checkers would lose `D` in these assignments.
+    if not TYPE_CHECKING:
+        insert = must_await(_Documents.insert)
+        insert_many = must_await(_Documents.insert_many)
+        put = must_await(_Documents.put)
+        delete = must_await(_Documents.delete)
+
+    @must_await
     def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:
         """Let `change` modify a document; see `Collection.update`."""
         return self._revise(id, lambda stored: self._codec.changed(stored, change))
 
+    @must_await
     def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
         """Change some fields of a document; see `Collection.patch`."""
         return self._revise(id, lambda stored: self._codec.patched(stored, patch))
 
     def _revise(self, id: Id, revise: Callable[[Document], Document]) -> D | None:
-        [stored] = self._handle.get_many([id_text(id)]).wait()
-        if stored is None:
-            return None
-        revised = revise(stored)
-        self._handle.put(id_text(id), revised).wait()
+        with exclusive(self._tx, id_text(id)):
+            [stored] = wait(self._handle.get_many([id_text(id)]))
+            if stored is None:
+                return None
+            revised = revise(stored)
+            wait(self._handle.put(id_text(id), revised))
         return self._codec.decode(revised)
 
 
@@ -143,15 +157,16 @@ class Collection(_Documents[D]):
         super().__init__(native.filling_id_field() if codec.fills_id else native, codec)
         self._db = db
 
+    @acquiring
     def watch(
         self, *, after: str | None = None, initial: bool = False, previous: bool = False
     ) -> Feed[str, D]:
         """Watch the documents; see `Database.watch`. A change's key is the id."""
-        return Feed(self._handle.watch((after, initial, previous)).wait(), self._codec.decode)
+        return Feed(wait(self._handle.watch((after, initial, previous))), self._codec.decode)
 
     def snapshot_and_watch(self) -> tuple[Iterator[D], Feed[str, D]]:
         """Return the current documents, and every later change, with no gap or overlap."""
-        current, later = self._handle.snapshot_and_watch().wait()
+        current, later = wait(self._handle.snapshot_and_watch())
         return SnapshotCollection(current, self._codec).find(), Feed(later, self._codec.decode)
 
     def find_page(
@@ -172,7 +187,7 @@ class Collection(_Documents[D]):
         """
         query = self._query(where, order_by, None, index)
         call = self._using(index).find_page(query, size, decode_cursor(after), live)
-        return self._codec.decode_page(*call.wait())
+        return self._codec.decode_page(*wait(call))
 
     def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:
         """Let `change` modify a document. Return the result, or None if it does not exist.
@@ -238,18 +253,20 @@ class Collection(_Documents[D]):
 
     def set_schema(self, schema: dict[str, Any] | None) -> None:
         """Set or remove the JSON Schema. Existing documents are checked at their next write."""
-        self._handle.set_schema(schema).wait()
+        wait(self._handle.set_schema(schema))
 
     def rebuild_columns(self) -> None:
         """Rebuild SQL's columns from the current documents. If interrupted, call it again."""
-        self._handle.rebuild_columns().wait()
+        wait(self._handle.rebuild_columns())
 
     def drop_index(self, name: str) -> None:
         """Remove an index."""
-        self._handle.drop_index(name).wait()
+        wait(self._handle.drop_index(name))
 
     def _within(self, tx: _native.Transaction) -> TransactionCollection[D]:
-        return TransactionCollection(self._handle.within(tx), self._codec)
+        view = TransactionCollection(self._handle.within(tx), self._codec)
+        view._tx = tx
+        return view
 
 
 def open_collection(
@@ -264,7 +281,7 @@ def open_collection(
     while True:
         call = _native.Collection.open(db, name, codec.translation.indexes, schema, placement)
         try:
-            native = call.wait()
+            native = wait(call)
         except InvalidError as error:
             codec.translation.keep_existing_index(error)
         else:

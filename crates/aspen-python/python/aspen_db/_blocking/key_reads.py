@@ -1,3 +1,4 @@
+# Generated from aio/_key_reads.py by `cargo xtask python --generate`. Do not edit.
 """The reads of keys that transactions and snapshots share."""
 
 from __future__ import annotations
@@ -5,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from aspen_db import _native
-from aspen_db._blocking.streams import scan
+from aspen_db._blocking.calls import scan, wait
 from aspen_db._types import Data, several
 
 
@@ -14,15 +15,15 @@ class KeyReads:
 
     def get(self, key: Data) -> bytes | None:
         """Return the value of a key, or None if it does not exist."""
-        return self._handle.get(key).wait()
+        return wait(self._handle.get(key))
 
     def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Return the values of several keys, in the same order, with one request for each shard."""
-        return self._handle.get_many(several(keys)).wait()
+        return wait(self._handle.get_many(several(keys)))
 
     def get_number(self, key: Data) -> int | None:
         """Return the integer in a key, or None if it does not exist; see `Database.add`."""
-        return self._handle.get_number(key).wait()
+        return wait(self._handle.get_number(key))
 
     def range(
         self,

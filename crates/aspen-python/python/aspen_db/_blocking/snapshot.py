@@ -1,3 +1,4 @@
+# Generated from aio/_snapshot.py by `cargo xtask python --generate`. Do not edit.
 """Snapshots."""
 
 from __future__ import annotations

@@ -1,38 +1,30 @@
-"""Scans and watches."""
+# Generated from aio/_streams.py by `cargo xtask python --generate`. Do not edit.
+"""Watches."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from itertools import chain
-from typing import Any
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import Any, Generic
 
 from aspen_db import _native
-from aspen_db._base import WatchBase, in_time
-from aspen_db._feed import Batch, FeedBase, countdown
+from aspen_db._base import in_time, unchanged
+from aspen_db._blocking.calls import wait
+from aspen_db._feed import Batch, Step, countdown, decode_change
 from aspen_db._types import Change, Duration, K, T, V
 from aspen_db.errors import ClosedError
 
 
-def scan(cursor: _native.Cursor[T]) -> Iterator[T]:
-    # No Python code runs between the items of a batch.
-    return chain.from_iterable(_batches(cursor))
-
-
-def _batches(cursor: _native.Cursor[T]) -> Iterator[list[T]]:
-    cursor.fill().wait()
-    while (batch := cursor.take()) is not None:
-        if batch:
-            yield batch
-        else:
-            cursor.fill().wait()
-
-
-class Watch(WatchBase[T]):
+class Watch(Generic[T]):
     """An endless iterator of changes, and a context manager that closes it.
 
     A watch of keys delivers each change once, in order for each key, also across failovers. It
     fails if it falls further behind than history is kept, five minutes by default.
     """
+
+    def __init__(self, cursor: _native.Cursor[Any], decode: Callable[[Any], T]) -> None:
+        self._cursor = cursor
+        self._decode = decode
 
     def next(self, timeout: Duration | None = None) -> T:
         """Wait for the next change, or raise TimeoutError. No change is lost by a timeout."""
@@ -40,9 +32,13 @@ class Watch(WatchBase[T]):
             return self._decode(batch[0])
         raise ClosedError("the watch is closed")
 
+    def close(self) -> None:
+        """End the watch, and any loop over it in another thread or task."""
+        self._cursor.close()
+
     def _take(self, timeout: Duration | None) -> list[Any] | None:
         while (batch := self._cursor.take()) == []:
-            in_time(self._cursor.fill(timeout).wait(), "a change")
+            in_time(wait(self._cursor.fill(timeout)), "a change")
         return batch
 
     def __iter__(self) -> Watch[T]:
@@ -60,12 +56,28 @@ class Watch(WatchBase[T]):
         self.close()
 
 
-class Feed(FeedBase[K, V], Watch[Change[K, V]]):
+class Feed(Watch[Change[K, V]]):
     """A watch of keys, a table or a collection, which can be resumed after a position.
 
     It raises HistoryExpiredError if that is older than the history, or is from another cluster or
     feed. Start again with `snapshot_and_watch` then.
     """
+
+    def __init__(
+        self,
+        started: tuple[_native.Cursor[Step], str, _native.FeedSource],
+        decode_value: Callable[[Any], V] = unchanged,
+    ) -> None:
+        cursor, self._position, self._source = started
+        # Not a method, whose reference cycle would keep an abandoned watch open.
+        super().__init__(cursor, lambda fields: decode_change(decode_value, *fields))
+        # Kept here, so that a timeout or a cancellation within a batch loses nothing.
+        self._steps: deque[Step] = deque()
+
+    @property
+    def position(self) -> str:
+        """The position after the last complete transaction. Pass it to `watch` as `after`."""
+        return self._position
 
     def next_batch(self, timeout: Duration | None = None) -> Batch[K, V]:
         """Return the whole transactions that are waiting, or wait for one, or raise TimeoutError.
@@ -80,12 +92,11 @@ class Feed(FeedBase[K, V], Watch[Change[K, V]]):
 
     def batches(self) -> Iterator[Batch[K, V]]:
         """Iterate over the results of `next_batch`, until the watch is closed."""
-        while batch := self._take_batch(None):
-            yield batch
+        return _Batches(self)
 
     def lag(self) -> int:
         """Count the changes after `position`, up to 100,000, without those of an initial copy."""
-        return self._source.lag(self._position).wait()
+        return wait(self._source.lag(self._position))
 
     def _take(self, timeout: Duration | None) -> list[Any] | None:
         left = countdown(timeout)
@@ -98,5 +109,45 @@ class Feed(FeedBase[K, V], Watch[Change[K, V]]):
             self._steps.extend(steps)
         return batch
 
+    def _pop_change(self) -> list[Any] | None:
+        while self._steps:
+            fields, end, _ = self._steps.popleft()
+            self._position = end or self._position
+            if fields:
+                return [(*fields, self._position)]
+        return None
+
+    def _pop_batch(self) -> Batch[K, V] | None:
+        if not (self._steps and self._steps[-1][2]):
+            return None
+        changes: list[Change[K, V]] = []
+        position, steps, whole = self._position, 0, 0
+        for count, (fields, end, _) in enumerate(self._steps, 1):
+            try:
+                changes += [self._decode((*fields, end or position))] if fields else []
+            except Exception:
+                # A transaction that does not fit the model stays, so that none of it is lost.
+                if not steps:
+                    raise
+                break
+            if end:
+                position, steps, whole = end, count, len(changes)
+        for _ in range(steps):
+            self._steps.popleft()
+        self._position = position
+        return Batch(changes[:whole], position)
+
     def __enter__(self) -> Feed[K, V]:
         return self
+
+
+class _Batches(Iterator[Batch[K, V]]):
+    """Unlike a generator, it continues after an interrupted step."""
+
+    def __init__(self, feed: Feed[K, V]) -> None:
+        self._feed = feed
+
+    def __next__(self) -> Batch[K, V]:
+        if batch := self._feed._take_batch(None):
+            return batch
+        raise StopIteration

@@ -1,3 +1,4 @@
+# Generated from aio/_time_series.py by `cargo xtask python --generate`. Do not edit.
 """Time series."""
 
 from __future__ import annotations
@@ -6,6 +7,7 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from aspen_db import _native
+from aspen_db._blocking.calls import must_await, wait
 from aspen_db._samples import (
     Point,
     Sample,
@@ -38,14 +40,14 @@ class TimeSeries:
     def record_all(self, samples: Iterable[Sample]) -> None:
         """Record many values at once. After an error, some of them may be stored."""
         warn_if_in_transaction("tx.time_series(collection).record")
-        self._handle.record_all(encode_samples(samples)).wait()
+        wait(self._handle.record_all(encode_samples(samples)))
 
     def points(
         self, metric: str, start: datetime, end: datetime | None = None, *, tags: Tags = None
     ) -> list[Point]:
         """Return the points of the series with exactly these tags, oldest first."""
         call = self._handle.points(metric, dict(tags or {}), encode_times(start, end))
-        return decode_points(call.wait())
+        return decode_points(wait(call))
 
     def aggregate(
         self,
@@ -64,15 +66,15 @@ class TimeSeries:
         """
         times = encode_times(start, end)
         call = self._handle.aggregate(metric, encode_filter(tags), times, window, function)
-        return decode_points(call.wait())
+        return decode_points(wait(call))
 
     def set_retention(self, retention: Duration | None) -> None:
         """Set how long points are kept, or None for no limit. Only `expire` deletes them."""
-        self._handle.set_retention(retention).wait()
+        wait(self._handle.set_retention(retention))
 
     def expire(self) -> int:
         """Delete the days that are past their retention. Return how many series had any."""
-        return self._handle.expire().wait()
+        return wait(self._handle.expire())
 
 
 class TransactionTimeSeries:
@@ -82,12 +84,14 @@ class TransactionTimeSeries:
         self._handle = native
         self._tx = tx
 
+    @must_await
     def record(
         self, metric: str, value: float, *, time: datetime | None = None, tags: Tags = None
     ) -> None:
         """Record a value if and when the transaction commits; see `TimeSeries.record`."""
         self.record_all([Sample(metric, value, time, tags)])
 
+    @must_await
     def record_all(self, samples: Iterable[Sample]) -> None:
         """Record several values if and when the transaction commits."""
-        self._handle.record_in(self._tx, encode_samples(samples)).wait()
+        wait(self._handle.record_in(self._tx, encode_samples(samples)))

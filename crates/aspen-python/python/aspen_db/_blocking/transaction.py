@@ -1,19 +1,24 @@
+# Generated from aio/_transaction.py by `cargo xtask python --generate`. Do not edit.
 """Transactions."""
 
 from __future__ import annotations
 
+from datetime import datetime
+
 from aspen_db import _native
-from aspen_db._base import TransactionBase, expect
+from aspen_db._base import expect
+from aspen_db._blocking.calls import must_await, wait
 from aspen_db._blocking.coordination import Message, Queue
 from aspen_db._blocking.documents import Collection, TransactionCollection
 from aspen_db._blocking.key_reads import KeyReads
 from aspen_db._blocking.table import Table, TransactionTable
 from aspen_db._blocking.time_series import TimeSeries, TransactionTimeSeries
+from aspen_db._expiry import expiry
 from aspen_db._messages import TransactionQueue, native_message
-from aspen_db._types import D, Data, K, V
+from aspen_db._types import D, Data, Duration, K, V
 
 
-class Transaction(TransactionBase, KeyReads):
+class Transaction(KeyReads):
     """One attempt of a transaction; see `Database.transact`.
 
     Reads see the transaction's own writes. Writes are buffered until the commit.
@@ -25,9 +30,33 @@ class Transaction(TransactionBase, KeyReads):
 
     _handle: _native.Transaction
 
+    def __init__(self, native: _native.Transaction) -> None:
+        self._handle = native
+
+    def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: Duration | None = None,
+        expires_at: datetime | None = None,
+        keep_ttl: bool = False,
+    ) -> None:
+        """Set the value of a key; see `Database.put`."""
+        self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl))
+
+    def delete(self, key: Data) -> None:
+        """Delete a key if it exists."""
+        self._handle.delete(key)
+
+    def delete_prefix(self, prefix: Data) -> None:
+        """Delete every key that starts with a prefix."""
+        self._handle.delete_prefix(prefix)
+
+    @must_await
     def add(self, key: Data, delta: int = 1) -> int:
         """Add to the integer in a key, and return the sum; see `Database.add`."""
-        return self._handle.add(key, delta).wait()
+        return wait(self._handle.add(key, delta))
 
     def table(self, table: Table[K, V]) -> TransactionTable[K, V]:
         """Return a view of a table whose reads and writes are part of this transaction."""
@@ -41,16 +70,18 @@ class Transaction(TransactionBase, KeyReads):
         """Return a view of a queue whose messages are sent when this transaction commits."""
         return TransactionQueue(expect(Queue, queue)._handle, self._handle)
 
+    @must_await
     def ack(self, message: Message) -> None:
         """Acknowledge a message when this transaction commits, so that its writes happen once.
 
         Raises ConflictError if the message has been delivered again.
         """
-        native_message(message).ack_in(self._handle).wait()
+        wait(native_message(message).ack_in(self._handle))
 
+    @must_await
     def cancel(self, queue: Queue, message: str | int) -> bool:
         """Remove a waiting message when this transaction commits; see `Queue.cancel`."""
-        return expect(Queue, queue)._handle.cancel_in(self._handle, str(message)).wait()
+        return wait(expect(Queue, queue)._handle.cancel_in(self._handle, str(message)))
 
     def time_series(self, collection: TimeSeries) -> TransactionTimeSeries:
         """Return a view of time series whose points are stored when this transaction commits."""

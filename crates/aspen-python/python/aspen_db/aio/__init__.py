@@ -4,9 +4,6 @@ Methods that wait are coroutines, and scans and watches are asynchronous iterato
 write is applied either completely or not at all.
 """
 
-import inspect
-
-import aspen_db
 from aspen_db._messages import TransactionQueue
 from aspen_db.aio._coordination import Election, Guard, Message, Queue
 from aspen_db.aio._database import Database, connect, memory, open
@@ -40,15 +37,3 @@ __all__ = [
     "memory",
     "open",
 ]
-
-
-def _copy_docstrings() -> None:
-    for name in __all__:
-        own, blocking = globals()[name], getattr(aspen_db, name)
-        own.__doc__ = blocking.__doc__
-        for member, method in inspect.getmembers(own, inspect.isfunction):
-            if not member.startswith("_"):
-                method.__doc__ = method.__doc__ or getattr(blocking, member).__doc__
-
-
-_copy_docstrings()

@@ -1,13 +1,12 @@
 """Running a transaction's body for each attempt of the native retry loop."""
 
-import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 
 from aspen_db import _native
 from aspen_db._scope import NESTED, Attempt, warn_if_in_transaction
 from aspen_db._types import T
-from aspen_db.aio._calls import wait
+from aspen_db.aio._calls import finished, wait
 
 
 async def transact(
@@ -19,16 +18,11 @@ async def transact(
         while tx:
             try:
                 with Attempt():
-                    result = await _awaitable(body(tx))
+                    result = await finished(body(tx))
             except Exception:
-                if not (tx := (await wait(attempts.next(commit=False)))):
+                # The exception may come from an outdated read, and then there is another attempt.
+                if not (tx := await wait(attempts.next(commit=False))):
                     raise
             else:
                 tx = await wait(attempts.next(commit=True))
         return result
-
-
-def _awaitable(result: Awaitable[T]) -> Awaitable[T]:
-    if not inspect.isawaitable(result):
-        raise TypeError("a transaction of aspen_db.aio must be an `async def` function")
-    return result

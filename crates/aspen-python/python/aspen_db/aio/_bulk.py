@@ -1,14 +1,13 @@
 """Running the transactions of a change of many documents."""
 
 from collections.abc import Callable
-from inspect import isawaitable
 
 from aspen_db import _native
 from aspen_db._base import add_note
 from aspen_db._scope import OUTSIDE
 from aspen_db._types import Document, Progress
 from aspen_db.aio._attempts import transact
-from aspen_db.aio._calls import wait
+from aspen_db.aio._calls import notify, wait
 from aspen_db.errors import OutcomeUnknownError
 
 
@@ -36,6 +35,6 @@ async def run_bulk(
                 raise
         else:
             progress = Progress(*await wait(run.committed()))
-            if observe and isawaitable(observed := observe(progress)):
-                await observed
+            if observe:
+                await notify(observe, progress)
     return progress

@@ -1,17 +1,20 @@
-"""Awaiting native calls."""
+"""How tasks wait for native calls. `_blocking/calls.py` has the same functions for threads."""
 
 from __future__ import annotations
 
 import asyncio
 import functools
+import inspect
 import itertools
-from collections.abc import Callable, Coroutine, Generator
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager
 from typing import Any, ParamSpec, TypeVar
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from aspen_db import _native
-from aspen_db._types import T
+from aspen_db._scope import must_await as must_await
+from aspen_db._types import Cursor, T
 
 P = ParamSpec("P")
 R = TypeVar("R", bound=AbstractAsyncContextManager[Any, None])
@@ -55,6 +58,55 @@ async def wait(call: _native.Call[T]) -> T:
         waiters.futures.pop(token, None)
         raise
     return result[0]
+
+
+class scan(AsyncIterator[T]):
+    """Unlike a generator, it continues after a cancelled step."""
+
+    def __init__(self, cursor: Cursor[T]) -> None:
+        self._cursor = cursor
+        self._items: deque[T] = deque()
+
+    async def __anext__(self) -> T:
+        while not self._items:
+            if (batch := self._cursor.take()) is None:
+                raise StopAsyncIteration
+            self._items.extend(batch)
+            if not batch:
+                await wait(self._cursor.fill())
+        return self._items.popleft()
+
+
+class mapped(AsyncIterator[T]):
+    """Like `map`, for a scan."""
+
+    def __init__(self, convert: Callable[[Any], T], items: AsyncIterator[Any]) -> None:
+        self._convert = convert
+        self._items = items
+
+    async def __anext__(self) -> T:
+        return self._convert(await anext(self._items))
+
+
+def finished(result: Awaitable[T]) -> Awaitable[T]:
+    """Check the result of calling a transaction's function."""
+    if not inspect.isawaitable(result):
+        raise TypeError("a transaction of aspen_db.aio must be an `async def` function")
+    return result
+
+
+async def notify(observe: Callable[[T], object], event: T) -> None:
+    if inspect.isawaitable(result := observe(event)):
+        await result
+
+
+_updating: WeakValueDictionary[tuple[_native.Transaction, str], asyncio.Lock]
+_updating = WeakValueDictionary()
+
+
+def exclusive(tx: _native.Transaction, id: str) -> asyncio.Lock:
+    """Keep a transaction's concurrent updates of one document from overwriting each other."""
+    return _updating.setdefault((tx, id), asyncio.Lock())
 
 
 class Acquiring(Coroutine[Any, Any, R]):

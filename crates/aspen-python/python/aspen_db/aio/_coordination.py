@@ -2,20 +2,44 @@
 
 from __future__ import annotations
 
+import json
+from typing import Any
+
 from aspen_db import _native
-from aspen_db._base import GuardBase, cleanup_after, in_time
-from aspen_db._messages import DeadLetter, MessageBase, QueueCounts, encode_body, reason_text
+from aspen_db._base import cleanup_after, in_time
+from aspen_db._messages import DeadLetter, QueueCounts, encode_body, reason_text
 from aspen_db._scope import OUTSIDE, RECEIVE_FIRST, warn_if_in_transaction
 from aspen_db._types import Data, Duration, QueueStatus
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._streams import Watch
 
 
-class Guard(GuardBase):
+class Guard:
+    """A held lock or a won election, and a context manager that releases it.
+
+    It is also released when it is garbage-collected or the database is closed, and about 10
+    seconds after its process has died or was cut off.
+    """
+
+    def __init__(self, native: _native.Guard) -> None:
+        self._handle = native
+
+    @property
+    def token(self) -> int:
+        """The fencing token. It increases with each holder, so others can reject stale writes."""
+        return self._handle.token
+
+    @property
+    def held(self) -> bool:
+        """Whether it is certainly still held."""
+        return self._handle.is_held()
+
     async def wait_lost(self, timeout: Duration | None = None) -> bool:
+        """Wait until it is released or may have been lost. Return False after a timeout."""
         return await wait(self._handle.lost(timeout))
 
     async def release(self) -> None:
+        """Release the lock, or resign. Raises ConflictError if it had been lost."""
         if call := self._handle.release():
             await wait(call)
 
@@ -28,28 +52,65 @@ class Guard(GuardBase):
 
 
 class Election:
+    """An election, in which at most one candidate leads at a time; see `Database.election`."""
+
     def __init__(self, native: _native.Election) -> None:
         self._handle = native
 
     @acquiring
     async def campaign(self, value: Data) -> Guard:
+        """Wait until this candidate leads. Others see it as `value`, such as its address."""
         return Guard(await wait(self._handle.campaign(value)))
 
     async def leader(self) -> bytes | None:
+        """Return the value of the current leader, or None if there is no candidate."""
         return await wait(self._handle.leader())
 
     def observe(self) -> Watch[bytes]:
+        """Watch the values of the current leader and of each later one."""
         return Watch(self._handle.observe(), bytes)
 
 
-class Message(MessageBase):
+class Message:
+    """A received message. As a context manager, it calls `ack`, or `nack` after an exception.
+
+    After `Transaction.ack`, the context manager leaves the acknowledgement to that transaction.
+    """
+
+    def __init__(self, native: _native.Message) -> None:
+        self._handle = native
+
+    @property
+    def id(self) -> int:
+        """The id, which is the same in every delivery."""
+        return self._handle.id
+
+    @property
+    def body(self) -> bytes:
+        """The bytes that were sent."""
+        return self._handle.body
+
+    @property
+    def attempt(self) -> int:
+        """How often the message has been delivered, starting at 1."""
+        return self._handle.attempt
+
+    def json(self) -> Any:
+        """Decode the body as JSON."""
+        return json.loads(self.body)
+
     async def ack(self) -> None:
+        """Remove the message. Raises ConflictError if it has been delivered again."""
         warn_if_in_transaction("tx.ack")
         await wait(self._handle.settle(ack=True, required=True))
 
     async def nack(
         self, *, delay: Duration | None = None, reason: str | BaseException | None = None
     ) -> None:
+        """Make the message available again after `delay`, or else after the queue's backoff.
+
+        This delivery counts as an attempt. A dead letter keeps the `reason` of its last one.
+        """
         warn_if_in_transaction(OUTSIDE)
         if delay is None:
             await wait(self._handle.settle(ack=False, required=True, reason=reason_text(reason)))
@@ -57,6 +118,7 @@ class Message(MessageBase):
             await wait(self._handle.nack_after(delay, reason_text(reason)))
 
     async def extend(self, visibility: Duration) -> None:
+        """Keep the message hidden for `visibility` from now."""
         await wait(self._handle.extend(visibility))
 
     async def __aenter__(self) -> Message:
@@ -70,57 +132,79 @@ class Message(MessageBase):
 
 
 class Queue:
+    """A work queue with at-least-once delivery; see `Database.queue`."""
+
     def __init__(self, native: _native.Queue) -> None:
         self._handle = native
 
     async def send(self, body: object, *, delay: Duration | None = None) -> str:
+        """Send a message, which is delivered no sooner than after `delay` by the wall clock.
+
+        Strings and bytes are sent as they are, and other values as JSON. Returns a reference
+        for `cancel`.
+        """
         warn_if_in_transaction("tx.queue(queue).send")
         return await wait(self._handle.send(encode_body(body), delay))
 
     async def cancel(self, message: str | int) -> bool:
+        """Remove a waiting message, by its id or the result of `send`. Return whether it waited."""
         warn_if_in_transaction("tx.cancel")
         return await wait(self._handle.cancel(str(message)))
 
     @acquiring
     async def receive(self, timeout: Duration | None = None) -> Message:
+        """Wait for the oldest available message, or raise TimeoutError.
+
+        Interrupting or cancelling the call may use up one delivery of a message.
+        """
         warn_if_in_transaction(RECEIVE_FIRST)
         return Message(in_time(await wait(self._handle.receive(timeout)), "a message"))
 
     async def try_receive(self) -> Message | None:
+        """Return the oldest available message, or None."""
         warn_if_in_transaction(RECEIVE_FIRST)
         message = await wait(self._handle.receive(0))
         return Message(message) if message else None
 
     async def status(self) -> QueueStatus:
+        """Count the messages that are ready, in flight and dead."""
         ready, _, in_flight, dead = await wait(self._handle.counts())
         return QueueStatus(ready, in_flight, dead)
 
     async def counts(self) -> QueueCounts:
+        """Like `status`, but also count the messages that wait for a delay or backoff."""
         return QueueCounts(*await wait(self._handle.counts()))
 
     async def dead_letters(self, limit: int = 100) -> list[DeadLetter]:
+        """Return the oldest messages that have used up their attempts."""
         return [DeadLetter(*letter) for letter in await wait(self._handle.dead_letters(limit))]
 
     async def retry(self, id: int) -> bool:
+        """Put a dead letter back with fresh attempts. Return False if none has this id."""
         warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.retry(id))
 
     async def retry_all(self) -> int:
+        """Put all dead letters back, and return their number."""
         warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.retry_all())
 
     async def discard(self, id: int) -> bool:
+        """Delete a dead letter. Return False if none has this id."""
         warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.discard(id))
 
     async def discard_all(self) -> int:
+        """Delete all dead letters, and return their number."""
         warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.discard_all())
 
     async def purge(self) -> int:
+        """Delete the waiting and delayed messages, and return their number."""
         warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.purge())
 
     async def destroy(self) -> int:
+        """Delete the queue with all its messages, and return their number."""
         warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.destroy())

@@ -18,12 +18,11 @@ from aspen_db._scope import warn_if_in_transaction
 from aspen_db._sql import PageReader, Params, arguments
 from aspen_db._types import Data, Document, Duration, Path, Rights, Rows, T, several
 from aspen_db.aio._attempts import transact
-from aspen_db.aio._calls import acquiring, wait
+from aspen_db.aio._calls import acquiring, mapped, scan, wait
 from aspen_db.aio._coordination import Election, Guard, Queue
 from aspen_db.aio._documents import Collection, open_collection
 from aspen_db.aio._snapshot import Snapshot
-from aspen_db.aio._sql import SqlPages
-from aspen_db.aio._streams import Feed, Scan
+from aspen_db.aio._streams import Feed
 from aspen_db.aio._table import Table
 from aspen_db.aio._time_series import TimeSeries
 from aspen_db.aio._transaction import Transaction
@@ -44,6 +43,19 @@ async def open(
     request_timeout: Duration | None = None,
     settings: Mapping[str, object] | None = None,
 ) -> Database:
+    """Open the database in a directory, creating both if needed. ":memory:" means `memory`.
+
+    Args:
+        shared: Let other processes of this user open it too. One of them hosts it, and another
+            takes over when the host exits or dies.
+        shards: The number of shards of a new database, 1 by default and at most 256.
+        listen: A UDP address such as "0.0.0.0:7400", for clients and other nodes.
+        cookie: With `listen`, the secret that all nodes of the cluster share.
+        join: With `listen`, a ticket of the cluster that a new directory joins.
+        node_id: With `join`, an id that the cluster has never used. The first node has id 1.
+        request_timeout: How long a request may take with its retries, 10 seconds by default.
+        settings: Settings of `aspen-node` by name, such as {"history_ms": 3_600_000}.
+    """
     network = listen, cookie, node_id, join
     call = open_directory(path, shared, shards, *network, request_timeout, settings)
     return Database(await wait(call))
@@ -51,28 +63,39 @@ async def open(
 
 @acquiring
 async def connect(ticket: str, *, request_timeout: Duration | None = None) -> Database:
+    """Connect to a cluster, with a ticket from `aspen ticket` or `Database.ticket`."""
     _logging.start()
     return Database(await wait(_native.connect(ticket, request_timeout)))
 
 
 @acquiring
 async def memory(*, shards: int = 1) -> Database:
+    """Create an empty database in memory."""
     _logging.start()
     return Database(await wait(_native.memory(shards)))
 
 
 class Database:
+    """A handle from `open`, `connect` or `memory`, and a context manager that closes it.
+
+    Threads and tasks can share it. Keys and values are bytes; a str is encoded as UTF-8. Durations
+    are timedeltas or seconds.
+    """
+
     def __init__(self, native: _native.Database, *, is_derived: bool = False) -> None:
         self._handle = native
         self._is_derived = is_derived
 
     async def get(self, key: Data) -> bytes | None:
+        """Return the value of a key, or None if it does not exist."""
         return await wait(self._handle.get(key))
 
     async def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
+        """Return the values of several keys, in the same order, with one request for each shard."""
         return await wait(self._handle.get_many(several(keys)))
 
     async def get_number(self, key: Data) -> int | None:
+        """Return the integer in a key, or None if it does not exist; see `Database.add`."""
         return await wait(self._handle.get_number(key))
 
     async def put(
@@ -84,6 +107,11 @@ class Database:
         expires_at: datetime | None = None,
         keep_ttl: bool = False,
     ) -> None:
+        """Set the value of a key, and set or remove its TTL.
+
+        `ttl` is at least one second, and also counts while the store is stopped. `expires_at` is
+        the time at which the key expires. `keep_ttl` leaves the key's expiry as it is.
+        """
         warn_if_in_transaction("tx.put")
         await wait(self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl)))
 
@@ -95,35 +123,51 @@ class Database:
         ttl: Duration | None = None,
         expires_at: datetime | None = None,
     ) -> bool:
+        """Set a key only if it does not exist. Return whether it was set."""
         warn_if_in_transaction("tx.get and tx.put")
         return await wait(self._handle.put_if_absent(key, value, expiry(ttl, expires_at)))
 
     async def ttl(self, key: Data) -> float | None:
+        """Return the seconds until a key expires, or None if it is permanent or missing."""
         return await wait(self._handle.ttl(key))
 
     async def expire(
         self, key: Data, ttl: Duration | None = None, *, expires_at: datetime | None = None
     ) -> bool:
+        """Give a key a new expiry. Return whether it exists."""
         warn_if_in_transaction("tx.put")
         return await wait(self._handle.expire(key, new_expiry(ttl, expires_at)))
 
     async def persist(self, key: Data) -> bool:
+        """Remove a key's expiry. Return whether it exists."""
         warn_if_in_transaction("tx.put")
         return await wait(self._handle.expire(key, None))
 
     async def compare_and_swap(self, key: Data, expected: Data, value: Data) -> bool:
+        """Set a key only if its value is `expected`. Return whether it was set."""
         warn_if_in_transaction("tx.get and tx.put")
         return await wait(self._handle.compare_and_swap(key, expected, value))
 
     async def add(self, key: Data, delta: int = 1) -> int:
+        """Add to the integer in a key atomically, and return the sum. The key keeps its TTL.
+
+        Decimal text stays text. A missing key counts as 0 and gets 64 little-endian bits.
+        `get_number` reads both forms.
+        """
         warn_if_in_transaction("tx.add")
         return await wait(self._handle.add(key, delta))
 
     async def delete(self, key: Data) -> bool:
+        """Delete a key. Return whether it existed."""
         warn_if_in_transaction("tx.delete")
         return await wait(self._handle.delete(key))
 
     async def delete_prefix(self, prefix: Data) -> None:
+        """Delete the plain keys that start with a prefix, atomically; at most 100,000 a shard.
+
+        Tables and other layers stay, unless the prefix is this handle's namespace. A prefix is
+        refused if it is empty, names a layer's keys, or covers another namespace's layers.
+        """
         warn_if_in_transaction("tx.delete_prefix")
         await wait(self._handle.delete_prefix(prefix))
 
@@ -135,12 +179,14 @@ class Database:
         reverse: bool = False,
         limit: int | None = None,
     ) -> AsyncIterator[tuple[bytes, bytes]]:
-        return Scan(self._handle.range(start, end, (reverse, limit)))
+        """Iterate over the keys with `start <= key < end` and their values, from one state."""
+        return scan(self._handle.range(start, end, (reverse, limit)))
 
     def prefix(
         self, prefix: Data, *, reverse: bool = False, limit: int | None = None
     ) -> AsyncIterator[tuple[bytes, bytes]]:
-        return Scan(self._handle.prefix(prefix, (reverse, limit)))
+        """Iterate over the keys that start with a prefix and their values, from one state."""
+        return scan(self._handle.prefix(prefix, (reverse, limit)))
 
     async def transact(
         self,
@@ -149,11 +195,21 @@ class Database:
         *args: P.args,
         **kwargs: P.kwargs,
     ) -> T:
+        """Run `body(tx, *args, **kwargs)` in a serializable transaction, and return its result.
+
+        The body runs again after a conflict, so it must have no other side effects. If it raises
+        an exception, nothing is written. An attempt may take 5 seconds, and retries stop after 30.
+
+        On several shards, an attempt that is retried may have seen inconsistent data; see
+        `Transaction`. Unless a request fails or times out, a body that only reads runs at most
+        three times, and no writer waits for it.
+        """
         return await transact(self._handle, lambda tx: body(Transaction(tx), *args, **kwargs))
 
     def transactional(
         self, body: Callable[Concatenate[Transaction, P], Awaitable[T]]
     ) -> Callable[P, Coroutine[Any, Any, T]]:
+        """Decorate a function so that each call runs in `transact`, which supplies `tx`."""
 
         async def run(*args: P.args, **kwargs: P.kwargs) -> T:
             return await self.transact(body, *args, **kwargs)
@@ -162,6 +218,11 @@ class Database:
 
     @acquiring
     async def snapshot(self) -> Snapshot:
+        """Take a snapshot of everything that this handle may read, in any namespace.
+
+        It includes every write that was acknowledged before the call. On several shards, taking it
+        may briefly delay writers. Reading from it never does.
+        """
         return Snapshot(await wait(_native.Snapshot.take(self._handle)))
 
     @overload
@@ -169,9 +230,14 @@ class Database:
     @overload
     def table(self, name: str, *, model: None = None) -> Table[Any, Any]: ...
     def table(self, name: str, *, model: Any = None) -> Table[Any, Any]:
+        """Return the table with this name. Tables need not be created.
+
+        `model` is the type of the values, such as a dataclass, a pydantic model or `list[date]`.
+        """
         return Table(self._handle, name, model)
 
     async def table_names(self) -> list[str]:
+        """Return the names of the tables that have entries, in order. This is not a snapshot."""
         return await wait(self._handle.table_names())
 
     @acquiring
@@ -183,28 +249,38 @@ class Database:
         initial: bool = False,
         previous: bool = False,
     ) -> Feed[bytes, bytes]:
+        """Watch the keys that start with a prefix, from now on or after a saved position.
+
+        Unless it resumes, `initial` first delivers all that exists, however long that takes.
+        With `previous`, each change has the earlier value.
+        """
         return Feed(await wait(self._handle.watch(prefix, (after, initial, previous))))
 
     @acquiring
     async def watch_key(self, key: Data, *, after: str | None = None) -> Feed[bytes, bytes]:
+        """Watch exactly one key."""
         return Feed(await wait(self._handle.watch_key(key, after)))
 
     async def snapshot_and_watch(
         self, prefix: Data
     ) -> tuple[AsyncIterator[tuple[bytes, bytes]], Feed[bytes, bytes]]:
+        """Return the keys under a prefix, and every later change, with no gap or overlap."""
         current, later = await wait(self._handle.snapshot_and_watch(prefix))
-        return (Scan(current), Feed(later))
+        return scan(current), Feed(later)
 
     @acquiring
     async def lock(self, name: Data, timeout: Duration | None = None) -> Guard:
+        """Wait for a lock, or raise TimeoutError. Locks are fair, and not reentrant."""
         guard = await wait(_native.Guard.lock(self._handle, name, timeout))
         return Guard(in_time(guard, f"lock {name!r}"))
 
     async def try_lock(self, name: Data) -> Guard | None:
+        """Take a lock if it is free, or return None."""
         guard = await wait(_native.Guard.lock(self._handle, name, 0))
         return Guard(guard) if guard else None
 
     def election(self, name: Data) -> Election:
+        """Return the election with this name."""
         return Election(_native.Election(self._handle, name))
 
     def queue(
@@ -216,6 +292,12 @@ class Database:
         backoff: Duration | None = None,
         max_backoff: Duration = 3600,
     ) -> Queue:
+        """Return the queue with this name.
+
+        A received message is delivered again unless it is acknowledged within `visibility`. After
+        `max_attempts` deliveries it becomes a dead letter. `backoff` is the delay after the first
+        `nack`. It doubles with each attempt, up to `max_backoff`.
+        """
         native = _native.Queue(self._handle, name, visibility, max_attempts, backoff, max_backoff)
         return Queue(native)
 
@@ -251,32 +333,64 @@ class Database:
         schema: dict[str, Any] | None = None,
         placement: str | None = None,
     ) -> Collection[Any]:
+        """Open a collection of documents, creating it if needed.
+
+        Args:
+            model: A dataclass or pydantic model to read and write in place of dicts.
+            id_field: The field that holds each document's id. By default, a model's field `id`.
+            indexes: Missing ones are built before this returns; other indexes are kept.
+            schema: A JSON Schema. `Collection.set_schema` changes it later.
+            placement: "local" keeps the collection in one shard, and is the default. "local:N"
+                spreads it over N partitions, and "global" over all shards. It cannot be changed.
+        """
         codec: DocumentCodec[Any] = DocumentCodec(model, id_field)
         return await open_collection(self._handle, name, codec, indexes, schema, placement)
 
     async def collection_names(self) -> list[str]:
+        """Return the names of the collections, in order."""
         return await wait(self._handle.collection_names())
 
     async def drop_collection(self, name: str) -> bool:
+        """Drop a collection, and return whether it existed. If interrupted, call it again."""
         warn_if_in_transaction("it before or after the transaction")
         return await wait(self._handle.drop_collection(name))
 
     async def time_series(self, name: str) -> TimeSeries:
+        """Open a collection of time series, creating it if needed."""
         return TimeSeries(await wait(_native.TimeSeries.open(self._handle, name)))
 
     async def sql(self, query: str, params: Params = ()) -> Rows:
+        """Run a read-only SQLite query over the view `kv`, the tables and the collections.
+
+        `params` is a sequence of values for `?`, or a mapping for `:name`. The result may have up
+        to 10,000 rows; `sql_pages` reads more.
+        """
         return PageReader().read(await wait(self._handle.sql(query, arguments(params))))
 
     def sql_pages(self, query: str, params: Params = ()) -> AsyncIterator[Rows]:
-        return SqlPages(Scan(self._handle.sql_pages(query, arguments(params))))
+        """Stream a result of any length, in one or more pages of up to 10,000 rows.
+
+        All pages show one state, which expires with the history, by default after five minutes.
+        """
+        return mapped(PageReader().read, scan(self._handle.sql_pages(query, arguments(params))))
 
     def namespace(self, prefix: Data) -> Database:
+        """Return a handle that keeps everything but plain keys under a prefix.
+
+        It shares this handle's connection: leaving its `with` block closes nothing.
+        """
         return Database(self._handle.namespace(prefix), is_derived=True)
 
     def with_timeouts(self, *, attempt: Duration = 5, transaction: Duration = 30) -> Database:
+        """Return a handle with other limits for transactions.
+
+        One `attempt` may take up to 5 minutes. `transaction` includes the retries. An `attempt`
+        above 5 seconds also applies to `sql`, up to 30 seconds.
+        """
         return Database(self._handle.with_timeouts(attempt, transaction), is_derived=True)
 
     async def backup(self, path: Path) -> BackupReport:
+        """Write a consistent backup to a file or an s3:// URL. Return the number of keys."""
         return BackupReport(*await wait(self._handle.backup(fspath(path))))
 
     async def restore(
@@ -288,13 +402,20 @@ class Database:
         prefix: Data | None = None,
         collection: str | None = None,
     ) -> BackupReport:
+        """Restore a backup file or a directory of backups. Return the number of keys.
+
+        In a directory, `at` selects an earlier time, and `branch` one of several histories. The
+        database must be empty, unless only a `prefix` or a `collection` is restored.
+        """
         call = self._handle.restore(fspath(path), encode_moment(at), branch, prefix, collection)
         return BackupReport(*await wait(call))
 
     async def ticket(self, rights: Rights) -> str:
+        """Issue a ticket to connect or join with. An embedded database needs `listen` for this."""
         return await wait(self._handle.ticket(rights))
 
     async def close(self) -> None:
+        """Release this handle's locks, and close it with its namespaces. Exiting does so too."""
         if call := self._handle.close():
             await wait(call)
 

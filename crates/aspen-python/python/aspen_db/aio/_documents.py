@@ -2,25 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Generic
-from weakref import WeakValueDictionary
 
 from aspen_db import _native
 from aspen_db._codec import DocumentCodec, decode_cursor, id_text
 from aspen_db._query import Index, Where
-from aspen_db._scope import must_await, warn_if_in_transaction
+from aspen_db._scope import warn_if_in_transaction
 from aspen_db._types import D, Document, Id, Page, Progress, several
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._bulk import run_bulk
-from aspen_db.aio._calls import acquiring, wait
-from aspen_db.aio._streams import Feed, Mapped, Scan
+from aspen_db.aio._calls import acquiring, exclusive, mapped, must_await, scan, wait
+from aspen_db.aio._streams import Feed
 from aspen_db.errors import InvalidError
-
-# A transaction's concurrent updates of one document would overwrite each other.
-_updating: WeakValueDictionary[tuple[_native.Transaction, str], asyncio.Lock]
-_updating = WeakValueDictionary()
 
 
 class _DocumentReads(Generic[D]):
@@ -30,10 +24,12 @@ class _DocumentReads(Generic[D]):
         self._query = codec.translation.query
 
     async def get(self, id: Id) -> D | None:
+        """Return the document with an id, or None."""
         [document] = await self.get_many([id])
         return document
 
     async def get_many(self, ids: Iterable[Id]) -> list[D | None]:
+        """Return the documents with these ids, in the same order, with None for missing ones."""
         call = self._handle.get_many([id_text(id) for id in several(ids)])
         return self._codec.decode_each(await wait(call))
 
@@ -45,15 +41,25 @@ class _DocumentReads(Generic[D]):
         limit: int | None = None,
         index: str | None = None,
     ) -> AsyncIterator[D]:
+        """Iterate over the matching documents.
+
+        They come from one consistent state, except as described for `Transaction`.
+
+        `where` is a condition such as `field("age") >= 18`, or a filter string. A leading "-" in
+        `order_by` sorts that field in descending order. With `index`, the query uses that index or
+        raises InvalidError.
+        """
         cursor = self._using(index).find(self._query(where, order_by, limit, index))
-        return Mapped(self._codec.decode, Scan(cursor))
+        return mapped(self._codec.decode, scan(cursor))
 
     async def find_one(
         self, where: Where = None, *, order_by: str | Iterable[str] = (), index: str | None = None
     ) -> D | None:
+        """Return the first matching document, or None."""
         return await anext(self.find(where, order_by=order_by, limit=1, index=index), None)
 
     async def count(self, where: Where = None, *, index: str | None = None) -> int:
+        """Count the matching documents."""
         return await wait(self._using(index).count(self._query(where, (), None, index)))
 
     async def explain(
@@ -64,6 +70,7 @@ class _DocumentReads(Generic[D]):
         limit: int | None = None,
         index: str | None = None,
     ) -> str:
+        """Describe how `find` would run, and which index it would use."""
         return await wait(self._using(index).explain(self._query(where, order_by, limit, index)))
 
     def _using(self, index: str | None) -> _native.Collection:
@@ -71,25 +78,32 @@ class _DocumentReads(Generic[D]):
 
 
 class SnapshotCollection(_DocumentReads[D]):
-    pass
+    """A read-only collection within a snapshot; see `Snapshot.collection`."""
 
 
 class _Documents(_DocumentReads[D]):
     async def insert(self, document: D | Mapping[str, Any], *, id: Id | None = None) -> str:
+        """Insert a document and return its id: `id`, that of its id field, or a generated one.
+
+        Raises DuplicateError if the id or a unique value is taken.
+        """
         self._before("insert")
         [inserted] = await wait(self._handle.insert_many([self._encode(document, id)]))
         return inserted
 
     async def insert_many(self, documents: Iterable[D | Mapping[str, Any]]) -> list[str]:
+        """Insert all documents or none, within the limits of one transaction. Return their ids."""
         self._before("insert_many")
         batch = [self._encode(document, None) for document in documents]
         return await wait(self._handle.insert_many(batch))
 
     async def put(self, id: Id, document: D | Mapping[str, Any]) -> None:
+        """Insert or replace a document."""
         self._before("put")
         await wait(self._handle.put(id_text(id), self._encode(document, id)[1]))
 
     async def delete(self, id: Id) -> bool:
+        """Delete a document. Return whether it existed."""
         self._before("delete")
         return await wait(self._handle.delete(id_text(id)))
 
@@ -102,6 +116,8 @@ class _Documents(_DocumentReads[D]):
 
 
 class TransactionCollection(_Documents[D]):
+    """A collection within a transaction; see `Transaction.collection`."""
+
     _tx: _native.Transaction
 
     # Type checkers would lose `D` in these assignments.
@@ -113,14 +129,16 @@ class TransactionCollection(_Documents[D]):
 
     @must_await
     async def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:
+        """Let `change` modify a document; see `Collection.update`."""
         return await self._revise(id, lambda stored: self._codec.changed(stored, change))
 
     @must_await
     async def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
+        """Change some fields of a document; see `Collection.patch`."""
         return await self._revise(id, lambda stored: self._codec.patched(stored, patch))
 
     async def _revise(self, id: Id, revise: Callable[[Document], Document]) -> D | None:
-        async with _updating.setdefault((self._tx, id_text(id)), asyncio.Lock()):
+        async with exclusive(self._tx, id_text(id)):
             [stored] = await wait(self._handle.get_many([id_text(id)]))
             if stored is None:
                 return None
@@ -130,6 +148,8 @@ class TransactionCollection(_Documents[D]):
 
 
 class Collection(_Documents[D]):
+    """A collection of JSON documents; see `Database.collection`. Each write is a transaction."""
+
     def __init__(
         self, db: _native.Database, native: _native.Collection, codec: DocumentCodec[D]
     ) -> None:
@@ -140,9 +160,11 @@ class Collection(_Documents[D]):
     async def watch(
         self, *, after: str | None = None, initial: bool = False, previous: bool = False
     ) -> Feed[str, D]:
+        """Watch the documents; see `Database.watch`. A change's key is the id."""
         return Feed(await wait(self._handle.watch((after, initial, previous))), self._codec.decode)
 
     async def snapshot_and_watch(self) -> tuple[AsyncIterator[D], Feed[str, D]]:
+        """Return the current documents, and every later change, with no gap or overlap."""
         current, later = await wait(self._handle.snapshot_and_watch())
         return SnapshotCollection(current, self._codec).find(), Feed(later, self._codec.decode)
 
@@ -156,15 +178,29 @@ class Collection(_Documents[D]):
         index: str | None = None,
         live: bool = False,
     ) -> Page[D]:
+        """Return the first `size` matching documents, or those `after` the `cursor` of a page.
+
+        All pages show the state of the first one. A cursor works in any process, with the same
+        query, for as long as history is kept: five minutes by default. With `live`, the cursors
+        do not expire, and each page shows the current state.
+        """
         query = self._query(where, order_by, None, index)
         call = self._using(index).find_page(query, size, decode_cursor(after), live)
         return self._codec.decode_page(*await wait(call))
 
     async def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:
+        """Let `change` modify a document. Return the result, or None if it does not exist.
+
+        `change` runs again after a conflict. With a model, it may return a changed copy instead.
+        """
         instead = "tx.collection(collection).update"
         return await transact(self._db, lambda tx: self._within(tx).update(id, change), instead)
 
     async def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
+        """Change some fields of a document. Return the result, or None if it does not exist.
+
+        A dict is a JSON Merge Patch, in which None removes a field. A list is a JSON Patch.
+        """
         instead = "tx.collection(collection).patch"
         return await transact(self._db, lambda tx: self._within(tx).patch(id, patch), instead)
 
@@ -176,6 +212,7 @@ class Collection(_Documents[D]):
         name: str | None = None,
         progress: Callable[[Progress], object] | None = None,
     ) -> Progress:
+        """Patch all matching documents; see `patch` and `rewrite`."""
         run = self._bulk(where, name)
         return await run_bulk(self._db, run, lambda old: self._codec.patched(old, patch), progress)
 
@@ -186,6 +223,7 @@ class Collection(_Documents[D]):
         name: str | None = None,
         progress: Callable[[Progress], object] | None = None,
     ) -> Progress:
+        """Delete all matching documents; see `rewrite`."""
         run = self._handle.bulk((self._codec.translation.strictly(where), [], None), name)
         return await run_bulk(self._db, run, None, progress)
 
@@ -197,6 +235,15 @@ class Collection(_Documents[D]):
         name: str | None = None,
         progress: Callable[[Progress], object] | None = None,
     ) -> Progress:
+        """Let `function` modify the stored dict of each matching document in place.
+
+        The result must fit the model. It runs in short transactions, and calls `progress` after
+        each. A document that matches all along is changed exactly once, although `function` may
+        run again after a conflict. An error stops it, with a note that names the document.
+
+        With a `name`, any process continues where the last run of that name has stopped, and does
+        nothing once it is finished.
+        """
         run = self._bulk(where, name)
         return await run_bulk(
             self._db, run, lambda old: self._codec.rewritten(old, function), progress
@@ -206,12 +253,15 @@ class Collection(_Documents[D]):
         return self._handle.bulk(self._query(where, (), None, None), name)
 
     async def set_schema(self, schema: dict[str, Any] | None) -> None:
+        """Set or remove the JSON Schema. Existing documents are checked at their next write."""
         await wait(self._handle.set_schema(schema))
 
     async def rebuild_columns(self) -> None:
+        """Rebuild SQL's columns from the current documents. If interrupted, call it again."""
         await wait(self._handle.rebuild_columns())
 
     async def drop_index(self, name: str) -> None:
+        """Remove an index."""
         await wait(self._handle.drop_index(name))
 
     def _within(self, tx: _native.Transaction) -> TransactionCollection[D]:

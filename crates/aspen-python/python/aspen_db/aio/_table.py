@@ -2,44 +2,42 @@
 
 from __future__ import annotations
 
-from collections.abc import (
-    AsyncIterator,
-    Iterable,
-)
+from collections.abc import AsyncIterator, Iterable
 from datetime import datetime
-from operator import itemgetter
-from typing import Any, Generic, overload
+from typing import Any, cast, overload
 
 from aspen_db import _native
-from aspen_db._base import TransactionTableBase, entries_of
+from aspen_db._base import entries_of
 from aspen_db._codec import TableCodec, warn_of_string_keys
 from aspen_db._expiry import expiry, new_expiry
-from aspen_db._scope import must_await, warn_if_in_transaction
-from aspen_db._types import MISSING, Duration, K, T, V, several
+from aspen_db._scope import warn_if_in_transaction
+from aspen_db._types import MISSING, Cursor, Duration, K, T, V, several
 from aspen_db.aio._attempts import transact
-from aspen_db.aio._calls import acquiring, wait
-from aspen_db.aio._streams import Feed, Mapped, Scan
+from aspen_db.aio._calls import acquiring, mapped, must_await, scan, wait
+from aspen_db.aio._mapping import ReadMapping, TableMapping, TransactionMapping
+from aspen_db.aio._streams import Feed
 
 
-class _TableReads(Generic[K, V]):
+class _TableReads(ReadMapping[K, V]):
     _handle: _native.Table | _native.TransactionTable | _native.SnapshotTable
     _codec: TableCodec[V]
 
     @overload
     async def get(self, key: K, /) -> V | None: ...
-
     @overload
     async def get(self, key: K, /, default: V | T) -> V | T: ...
-
     async def get(self, key: K, /, default: Any = None) -> Any:
+        """Return the value of a key, or `default` if it does not exist."""
         found = await wait(self._handle.get(key))
         return self._codec.decode(found[0]) if found else default
 
     async def get_many(self, keys: Iterable[K], default: Any = None) -> list[V | Any]:
+        """Return the values of several keys in the same order, with `default` for missing ones."""
         values = await wait(self._handle.get_many(several(keys)))
         return [self._codec.decode(found[0]) if found else default for found in values]
 
     async def count(self) -> int:
+        """Count the entries. This visits every key."""
         return await wait(self._handle.count())
 
     def range(
@@ -50,87 +48,140 @@ class _TableReads(Generic[K, V]):
         reverse: bool = False,
         limit: int | None = None,
     ) -> AsyncIterator[tuple[K, V]]:
+        """Iterate over the entries with `start <= key < end`.
+
+        They come from one consistent state, except as described for `Transaction`.
+        """
         return self._entries(self._handle.range(start, end, (reverse, limit)))
 
     def prefix(
         self, first: object, *more: object, reverse: bool = False, limit: int | None = None
     ) -> AsyncIterator[tuple[K, V]]:
+        """Iterate over the entries whose tuple key has these leading elements."""
         leading = [first, *more]
-        entries = self._entries(self._handle.prefix(leading, (reverse, limit)))
+        cursor: Cursor[tuple[Any, Any]] = self._handle.prefix(leading, (reverse, limit))
         if limit != 0 and self._codec.may_mean_starts_with(leading):
-            return _CheckedPrefix(self, entries, first)
-        return entries
+            cursor = _CheckedPrefix(self, cursor, first)
+        return self._entries(cursor)
 
     def starts_with(
         self, prefix: str | bytes, *, reverse: bool = False, limit: int | None = None
     ) -> AsyncIterator[tuple[K, V]]:
+        """Iterate over the entries whose str or bytes key starts with a prefix."""
         return self._entries(self._handle.starts_with(prefix, (reverse, limit)))
 
-    def _entries(self, cursor: _native.Cursor[tuple[Any, Any]]) -> AsyncIterator[tuple[K, V]]:
-        return Mapped(self._codec.decode_entry, Scan(cursor)) if self._codec.model else Scan(cursor)
-
-    def items(self) -> AsyncIterator[tuple[K, V]]:
-        return self.range()
-
-    def keys(self) -> AsyncIterator[K]:
-        """Return the keys, in order."""
-        return Mapped(itemgetter(0), self.range())
-
-    def values(self) -> AsyncIterator[V]:
-        return Mapped(itemgetter(1), self.range())
-
-    def __aiter__(self) -> AsyncIterator[K]:
-        return self.keys()
+    def _entries(self, cursor: Cursor[tuple[Any, Any]]) -> AsyncIterator[tuple[K, V]]:
+        return mapped(self._codec.decode_entry, scan(cursor)) if self._codec.model else scan(cursor)
 
 
-class _CheckedPrefix(AsyncIterator[T]):
-    """A scan of tuple keys that warns if it is empty, and `starts_with` would not be."""
+class _CheckedPrefix:
+    """A cursor of tuple keys that warns if it is empty, and `starts_with` would not be."""
 
-    def __init__(
-        self, table: _TableReads[Any, Any], entries: AsyncIterator[T], first: object
-    ) -> None:
-        self._table, self._entries, self._first = table, entries, first
+    def __init__(self, table: _TableReads[Any, Any], cursor: Cursor[Any], first: object) -> None:
+        self._table, self._cursor, self._first = table, cursor, first
+        self._is_probing = False
 
-    async def __anext__(self) -> T:
-        async for entry in self._entries:
-            self._table._codec.has_tuple_keys = True
-            return entry
-        if not self._table._codec.has_tuple_keys:
-            async for _ in Scan(self._table._handle.starts_with(self._first, (False, 1))):
-                warn_of_string_keys()
-        raise StopAsyncIteration
+    def fill(self) -> _native.Call[bool]:
+        return self._cursor.fill()
+
+    def take(self) -> list[Any] | None:
+        batch, codec = self._cursor.take(), self._table._codec
+        if batch and self._is_probing:
+            warn_of_string_keys()
+            return None
+        if batch:
+            codec.has_tuple_keys = True
+        elif batch is None and not codec.has_tuple_keys and not self._is_probing:
+            self._cursor = self._table._handle.starts_with(self._first, (False, 1))
+            self._is_probing = True
+            return []
+        return batch
 
 
 class SnapshotTable(_TableReads[K, V]):
+    """A read-only table within a snapshot; see `Snapshot.table`."""
+
     def __init__(self, native: _native.SnapshotTable, codec: TableCodec[V]) -> None:
         self._handle = native
         self._codec = codec
 
 
-class TransactionTable(TransactionTableBase[K, V], _TableReads[K, V]):
+class TransactionTable(_TableReads[K, V], TransactionMapping[K, V]):
+    """A table within a transaction; see `Transaction.table`."""
+
     _handle: _native.TransactionTable
+
+    def __init__(self, native: _native.TransactionTable, codec: TableCodec[V]) -> None:
+        self._handle = native
+        self._codec = codec
+
+    def put(
+        self,
+        key: K,
+        value: V,
+        *,
+        ttl: Duration | None = None,
+        expires_at: datetime | None = None,
+        keep_ttl: bool = False,
+    ) -> None:
+        """Set the value of a key; see `Database.put`."""
+        self._handle.put(key, self._codec.encode(value), expiry(ttl, expires_at, keep_ttl))
+
+    def delete(self, key: K) -> None:
+        """Delete a key if it exists."""
+        self._handle.delete(key)
+
+    def clear(self) -> None:
+        """Delete all entries."""
+        self._handle.clear()
+
+    def update(self, other: Any = (), /, **values: V) -> None:
+        """Set several keys, from the arguments that `dict.update` takes."""
+        for key, value in entries_of(other, values):
+            self.put(key, value)
 
     @must_await
     async def add(self, key: K, delta: int = 1) -> int:
+        """Add to the integer in an entry, and return the sum; see `Table.add`."""
         return await wait(self._handle.add(key, delta))
 
     @must_await
     async def pop(self, key: K, default: Any = MISSING) -> Any:
-        return self._pop(key, await wait(self._handle.get(key)), default)
+        """Delete a key and return its value. Without a `default`, a missing key is a KeyError."""
+        if found := await wait(self._handle.get(key)):
+            self.delete(key)
+            return self._codec.decode(found[0])
+        if default is MISSING:
+            raise KeyError(key)
+        return default
 
     @must_await
     async def setdefault(self, key: K, default: Any = None) -> V:
-        return self._setdefault(key, await wait(self._handle.get(key)), default)
+        """Return the value of a key, after setting it to `default` if it does not exist."""
+        if found := await wait(self._handle.get(key)):
+            return self._codec.decode(found[0])
+        self.put(key, default)
+        return cast(V, default)
 
     @must_await
     async def popitem(self) -> tuple[K, V]:
+        """Delete and return the last entry, or raise KeyError."""
         async for key, value in self.range(reverse=True, limit=1):
             self.delete(key)
-            return (key, value)
+            return key, value
         raise KeyError("the table is empty")
 
+    def __setitem__(self, key: K, value: V) -> None:
+        self._handle.put(key, self._codec.encode(value), None)
 
-class Table(_TableReads[K, V]):
+
+class Table(_TableReads[K, V], TableMapping[K, V]):
+    """An ordered map; see `Database.table`. Each write is atomic.
+
+    Keys are str, bytes, int, float, bool, UUID, None or tuples of them. Values are stored as JSON,
+    so a read returns a copy.
+    """
+
     _handle: _native.Table
 
     def __init__(self, db: _native.Database, name: str, model: Any = None) -> None:
@@ -148,6 +199,7 @@ class Table(_TableReads[K, V]):
         expires_at: datetime | None = None,
         keep_ttl: bool = False,
     ) -> None:
+        """Set the value of a key; see `Database.put`."""
         warn_if_in_transaction("tx.table(table).put")
         await wait(
             self._handle.put(key, self._codec.encode(value), expiry(ttl, expires_at, keep_ttl))
@@ -156,37 +208,48 @@ class Table(_TableReads[K, V]):
     async def put_if_absent(
         self, key: K, value: V, *, ttl: Duration | None = None, expires_at: datetime | None = None
     ) -> bool:
+        """Set a key only if it does not exist. Return whether it was set."""
         warn_if_in_transaction("tx.table(table).setdefault")
         return await wait(
             self._handle.put_if_absent(key, self._codec.encode(value), expiry(ttl, expires_at))
         )
 
     async def ttl(self, key: K) -> float | None:
+        """Return the seconds until a key expires, or None if it is permanent or missing."""
         return await wait(self._handle.ttl(key))
 
     async def expire(
         self, key: K, ttl: Duration | None = None, *, expires_at: datetime | None = None
     ) -> bool:
+        """Give a key a new expiry. Return whether it exists."""
         warn_if_in_transaction("tx.table(table).put")
         return await wait(self._handle.expire(key, new_expiry(ttl, expires_at)))
 
     async def persist(self, key: K) -> bool:
+        """Remove a key's expiry. Return whether it exists."""
         warn_if_in_transaction("tx.table(table).put")
         return await wait(self._handle.expire(key, None))
 
     async def add(self, key: K, delta: int = 1) -> int:
+        """Add to the integer in an entry atomically, and return the sum.
+
+        A missing entry counts as 0, and an existing one keeps its TTL.
+        """
         warn_if_in_transaction("tx.table(table).add")
         return await wait(self._handle.add(key, delta))
 
     async def delete(self, key: K) -> bool:
+        """Delete a key. Return whether it existed."""
         warn_if_in_transaction("tx.table(table).delete")
         return await wait(self._handle.delete(key))
 
     async def clear(self) -> None:
+        """Delete all entries: atomically up to 100,000 in each shard, and otherwise in batches."""
         warn_if_in_transaction("tx.table(table).clear")
         await wait(self._handle.clear())
 
     async def update(self, other: Any = (), /, **values: V) -> None:
+        """Set several keys in one transaction, from the arguments that `dict.update` takes."""
         entries = entries_of(other, values)
 
         async def write(tx: _native.Transaction) -> None:
@@ -195,11 +258,13 @@ class Table(_TableReads[K, V]):
         await transact(self._db, write, "tx.table(table).update")
 
     async def pop(self, key: K, default: Any = MISSING) -> Any:
+        """Delete a key and return its value. Without a `default`, a missing key is a KeyError."""
         return await transact(
             self._db, lambda tx: self._within(tx).pop(key, default), "tx.table(table).pop"
         )
 
     async def setdefault(self, key: K, default: Any = None) -> V:
+        """Return the value of a key, after setting it to `default` if it does not exist."""
         return await transact(
             self._db,
             lambda tx: self._within(tx).setdefault(key, default),
@@ -207,6 +272,7 @@ class Table(_TableReads[K, V]):
         )
 
     async def popitem(self) -> tuple[K, V]:
+        """Delete and return the last entry, or raise KeyError."""
         return await transact(
             self._db, lambda tx: self._within(tx).popitem(), "tx.table(table).popitem"
         )
@@ -215,11 +281,13 @@ class Table(_TableReads[K, V]):
     async def watch(
         self, *, after: str | None = None, initial: bool = False, previous: bool = False
     ) -> Feed[K, V]:
+        """Watch the table; see `Database.watch`."""
         return Feed(await wait(self._handle.watch((after, initial, previous))), self._codec.decode)
 
     async def snapshot_and_watch(self) -> tuple[AsyncIterator[tuple[K, V]], Feed[K, V]]:
+        """Return the current entries, and every change after that state."""
         current, later = await wait(self._handle.snapshot_and_watch())
-        return (self._entries(current), Feed(later, self._codec.decode))
+        return self._entries(current), Feed(later, self._codec.decode)
 
     def _within(self, tx: _native.Transaction) -> TransactionTable[K, V]:
         return TransactionTable(_native.TransactionTable(tx, self._handle), self._codec)
