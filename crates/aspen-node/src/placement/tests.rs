@@ -11,7 +11,7 @@ use aspen_core::{
 use aspen_sharding::placement::{
     Blocked, Change, Liveness, PlacementReport, Plan, Reason, ReplicationFactor, Zone,
 };
-use aspen_sharding::{Epoch, ShardCount, Topology};
+use aspen_sharding::{ShardCount, Topology};
 
 use super::{Downtime, PlacementInput, PlacementSettings, lost_meta_voters, replication, status};
 use crate::registry::Registry;
