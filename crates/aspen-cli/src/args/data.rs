@@ -28,8 +28,9 @@ Formats (by default, the first column is the key):
          rest of the line, verbatim. In tsv-raw, it continues on following lines that start with a
          space and contain no tab.
 In jsonl, export writes JSON objects and arrays as JSON, and all other values as strings.
-Input is UTF-8 or UTF-16 unless you pass --encoding, and may be compressed with gzip. JSON objects
-may be indented. Blank lines are skipped. Duplicate keys are reported; the last one wins.
+Input is UTF-8 unless it has a byte order mark or you pass --encoding, and may be compressed with
+gzip. JSON objects may be indented. Blank lines are skipped. Duplicate keys are reported; the last
+one wins.
 
 With --collection, each row or JSON object is a document. A table's first row names the fields.";
 

@@ -9,7 +9,7 @@ use crate::{Format, ImportError};
 #[non_exhaustive]
 pub struct ReadOptions {
     /// A label of the WHATWG Encoding Standard, such as `windows-1252`. A byte order mark overrides
-    /// it. UTF-8 and UTF-16 are detected.
+    /// it. The default is UTF-8.
     pub encoding: Option<String>,
     /// The number of lines above the table. By default, titles above a header are detected.
     pub skip_lines: Option<u64>,

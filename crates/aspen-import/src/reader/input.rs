@@ -7,7 +7,7 @@ use std::path::Path;
 use encoding_rs::{Encoding, UTF_8};
 use flate2::bufread::MultiGzDecoder;
 
-use super::encoding::{self, DecodingReader};
+use super::encoding::{self, Utf8Reader};
 use super::json_array::JsonArrayLines;
 use super::record_reader::{Content, FoundRecord, Layout, RecordReader};
 use super::row::Row;
@@ -61,8 +61,7 @@ impl Input {
         Self::bytes(path)?.decoded(encoding).map_err(|error| error.at(name_of(path)))
     }
 
-    /// The input as UTF-8 without a byte order mark, unless it is in an encoding that cannot be
-    /// recognised.
+    /// The input as UTF-8 without a byte order mark. The reader of records validates it.
     pub(crate) fn decoded(self, chosen: Option<&'static Encoding>) -> Result<Self, ImportError> {
         let Self { mut source, mut file_bytes, .. } = self;
         let is_file = file_bytes.is_some();
@@ -79,7 +78,7 @@ impl Input {
         let source: Source = if encoding == UTF_8 {
             Box::new(without_mark)
         } else {
-            let text = DecodingReader::new(without_mark, encoding);
+            let text = Utf8Reader::new(without_mark, encoding);
             Box::new(BufReader::with_capacity(READ_BYTES, text))
         };
         Self::sampled(source, file_bytes, is_file)

@@ -180,6 +180,7 @@ impl<R: BufRead> RecordReader<R> {
                 let text = line.text.map(|text| self.whole_object(text)).transpose()?;
                 let text = text.flatten().ok_or_else(|| self.too_long());
                 let content = text.and_then(|text| match std::str::from_utf8(&text) {
+                    _ if text.contains(&0) => Err(TextError::ZeroByte),
                     Ok(_) => Ok(Content::Text(text)),
                     Err(error) => Err(not_utf8(&text, error)),
                 });

@@ -6,7 +6,8 @@ use clap::Args;
 /// The flags that say how a file is written.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ReadingArgs {
-    /// The input's encoding, such as windows-1252 or shift_jis (default: UTF-8 or UTF-16).
+    /// The input's encoding, such as windows-1252 or shift_jis (default: UTF-8). A byte order mark
+    /// overrides it.
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
     /// Skip this many lines above the table (default: titles and comments above a header).

@@ -56,7 +56,7 @@ async fn a_table_is_the_same_however_it_was_saved() {
             "--format csv",
         ),
         (utf16("\u{feff}bolt\t5\r\nnut\t8"), "--format tsv"),
-        (utf16("bolt\t5\r\nnut\t8\r\n"), "--format csv"),
+        (utf16("bolt\t5\r\nnut\t8\r\n"), "--format csv --encoding utf-16le"),
         (b"sep=|\nbolt|5\nnut|8\n".to_vec(), "--format csv"),
         (b"bolt, 5\rnut, 8\r".to_vec(), "--format csv --trim"),
         (b"bolt|5\nnut|8\n".to_vec(), "--format csv --separator |"),
