@@ -10,22 +10,11 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Parses the same, without a minimum.
+/// Parses the same, without a minimum. A number without a unit means seconds.
 pub fn parse_time(text: &str) -> Result<Duration, String> {
-    // `humantime` knows every unit, but neither numbers without a unit nor fractions.
-    if let Ok(duration) = humantime::parse_duration(text) {
-        return Ok(duration);
+    let is_bare = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    match text.parse() {
+        Ok(seconds) if is_bare => Duration::try_from_secs_f64(seconds).map_err(|it| it.to_string()),
+        _ => humantime::parse_duration(text).map_err(|error| error.to_string()),
     }
-    let unit_at = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit_at);
-    let seconds_per_unit = match unit.trim() {
-        "" | "s" => 1.0,
-        "ms" => 0.001,
-        "m" => 60.0,
-        "h" => 3_600.0,
-        "d" => 86_400.0,
-        other => return Err(format!("unknown unit {other:?}; use ms, s, m, h or d")),
-    };
-    let number: f64 = number.parse().map_err(|_| "expected a number, e.g. 10s".to_owned())?;
-    Duration::try_from_secs_f64(number * seconds_per_unit).map_err(|error| error.to_string())
 }
