@@ -1,7 +1,8 @@
 //! The names, encryption and quota of one ticket's records.
 //!
 //! Other tickets may be able to read a record, but not the data that its response quotes. It is
-//! therefore encrypted, with its authentication tag as the nonce (the SIV construction).
+//! therefore encrypted, with its authentication tag as the nonce (the SIV construction). Servers
+//! of different releases read each other's records, so a library's cipher would be a second format.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
