@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use aspen_client::Ticket;
-use aspen_text::{number, removal, text, txn};
+use aspen_text::{removal, text, txn};
 use clap::Parser;
 
 use crate::args::Cli;

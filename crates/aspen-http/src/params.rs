@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use aspen_core::{Key, KeyRange, LeaseId};
-use aspen_text::number::parse_lease;
+use aspen_text::fields::parse_lease;
 use aspen_text::text::excerpt;
 use axum::http::Uri;
 use bytes::Bytes;

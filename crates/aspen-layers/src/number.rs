@@ -147,3 +147,20 @@ pub(crate) fn string_len(text: &[u8]) -> usize {
     }
     text.len()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_read_in_either_form() {
+        assert_eq!(counter(&(-1_i64).to_le_bytes()), Some(-1));
+        assert_eq!((counter(b"12345678"), counter(b"1")), (None, None));
+        assert_eq!(decimal(b"-40\r\n"), Some((-40, "\r\n")));
+        for name in ["", "007", "+1", "1.5", "1 ", "1e3", "-0", "seven"] {
+            assert_eq!(number(name.as_bytes()), None, "{name:?}");
+        }
+        assert_eq!(number(b"12345678"), Some(12_345_678));
+        assert_eq!(number(&7_u64.to_le_bytes()), Some(7));
+    }
+}

@@ -4,10 +4,11 @@ use aspen_core::{
     KeyValue, OperationResult, Revision, SqlReply, SqlRow, SqlValue, TransactionOutcome,
     WatchChange, WatchEvent,
 };
+use aspen_layers::number;
 use serde_json::{Map, Value as Json, json};
 
 use crate::time_series::finite;
-use crate::{number, text};
+use crate::text;
 
 /// JavaScript's `Number.MAX_SAFE_INTEGER`.
 const SAFE_INTEGER_MAX: u128 = (1 << 53) - 1;

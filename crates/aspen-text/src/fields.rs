@@ -4,7 +4,14 @@ use aspen_core::{Key, KeyRange, LeaseId, Value};
 use data_encoding::BASE64;
 use serde_json::{Map, Value as Json};
 
-use crate::number::parse_lease;
+/// Parses a lease's id, also in the quotes that it has in JSON.
+pub fn parse_lease(text: &str) -> Result<LeaseId, String> {
+    let quoted = text.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
+    match quoted.unwrap_or(text).parse() {
+        Ok(0) | Err(_) => Err("expected a lease id (a positive integer)".to_owned()),
+        Ok(id) => Ok(LeaseId::new(id)),
+    }
+}
 
 /// Invalid input: where, and why.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -12,7 +12,6 @@ pub mod expiry;
 pub mod feed;
 pub mod fields;
 pub mod key_tree;
-pub mod number;
 pub mod removal;
 pub mod sql;
 pub mod tag_condition;

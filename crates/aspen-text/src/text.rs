@@ -1,10 +1,15 @@
 //! The conversion of bytes to text and JSON, and back.
 
 use aspen_core::{Key, KeyValue, LeaseId, Revision};
+use aspen_layers::number;
 use data_encoding::{BASE64, HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde_json::{Map, Value as Json, json};
 
-use crate::{Dialect, number};
+use crate::Dialect;
+
+/// The largest number that is shown to people in place of its bytes. Eight bytes that mean
+/// something else, as a float or a hash, are nearly always larger.
+const SHOWN_MAX: u64 = 1 << 48;
 
 /// Bytes as text: UTF-8 as it is but for control characters, anything else escaped (`\xff`).
 pub fn escape(bytes: &[u8]) -> String {
@@ -41,14 +46,20 @@ pub fn printable(bytes: &[u8]) -> String {
     text
 }
 
+/// A binary counter as people read it.
+pub fn counter(bytes: &[u8]) -> Option<String> {
+    let number = number::counter(bytes).filter(|number| number.unsigned_abs() < SHOWN_MAX)?;
+    Some(format!("{number} (number)"))
+}
+
 /// A value for people: a counter as its number, anything else as [`escape`] has it.
 pub fn value(bytes: &[u8]) -> String {
-    number::counter_text(bytes).unwrap_or_else(|| escape(bytes))
+    counter(bytes).unwrap_or_else(|| escape(bytes))
 }
 
 /// As [`value`], cut after `max` characters.
 pub fn value_excerpt(bytes: &[u8], max: usize) -> String {
-    number::counter_text(bytes).unwrap_or_else(|| excerpt(bytes, max))
+    counter(bytes).unwrap_or_else(|| excerpt(bytes, max))
 }
 
 /// The number of a revision; `None` for a reply over several shards, which has no single one.
@@ -119,6 +130,13 @@ pub fn key_json(key: &Key) -> Json {
 #[allow(clippy::unwrap_used, clippy::panic)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_plausible_counter_is_shown_as_a_number() {
+        assert_eq!(counter(&0_u64.to_le_bytes()).as_deref(), Some("0 (number)"));
+        assert_eq!(counter(&1_u64.to_be_bytes()), None);
+        assert_eq!(counter(&1.5_f64.to_le_bytes()), None);
+    }
 
     #[test]
     fn text_stays_and_the_rest_is_escaped() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use aspen_core::LeaseId;
 use aspen_core::expiry::Expiry;
 use aspen_text::expiry::parse_expires_at;
-use aspen_text::number::parse_lease;
+use aspen_text::fields::parse_lease;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgGroup, Args, Subcommand};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aspen_core::LeaseId;
-use aspen_text::number::parse_lease;
+use aspen_text::fields::parse_lease;
 use clap::{Args, Subcommand};
 
 use super::parse_duration;

@@ -3,12 +3,12 @@
 use aspen_core::{
     Compare, CompareTarget, Key, Operation, Revision, SCAN_RESULTS_DEFAULT, Transaction, Value,
 };
+use aspen_layers::number;
 use serde_json::Value as Json;
 
 use super::atomic::{ATOMIC, Atomic};
 use super::operator;
 use crate::fields::{InputError, Object, error, integer};
-use crate::number;
 use crate::removal::check_removal;
 
 /// Parses a description.

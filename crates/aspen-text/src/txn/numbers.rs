@@ -12,9 +12,10 @@ use aspen_core::{
     AtomicOperation, Key, KeyRange, Operation, ReadConflict, ReadReply, Revision,
     TRANSACTION_OPERATIONS_MAX, Transaction, Value,
 };
+use aspen_layers::number;
 use aspen_layers::table::is_entry_key;
 
-use crate::{number, text};
+use crate::text;
 
 /// How many characters of a value a message shows.
 const REFUSED_CHARS_MAX: usize = 40;

@@ -10,7 +10,7 @@ use super::operator;
 use super::words::{Word, words};
 use crate::duration::parse_duration;
 use crate::fields::{InputError, error};
-use crate::number::parse_lease;
+use crate::fields::parse_lease;
 use crate::removal::check_removal;
 
 /// Lines that begin a section by its name, as JSON has it.

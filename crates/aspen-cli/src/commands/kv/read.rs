@@ -2,12 +2,13 @@
 
 use aspen_client::Client;
 use aspen_core::{Key, KeyValue, KeyValueStore, Leases, ReadReply, ReadRequest};
+use aspen_layers::number;
 use serde_json::{Value as Json, json};
 
 use crate::args::kv::GetArgs;
 use crate::exit::CliError;
 use crate::output::{Cell, Output};
-use crate::{number, text};
+use crate::text;
 
 /// The columns of a table of entries.
 pub(crate) const ENTRY_COLUMNS: &[&str] = &["key", "value", "version", "created", "modified"];
@@ -100,7 +101,7 @@ async fn remaining_ms(leases: LeaseSource<'_>, entry: &KeyValue) -> Result<Optio
 /// Prints a value alone, for pipes. A terminal shows a counter as its number.
 fn print_value(entry: &KeyValue, args: &GetArgs, output: &mut Output) -> Result<(), CliError> {
     let value = entry.value.as_bytes();
-    match number::counter_text(value).filter(|_| output.is_terminal()) {
+    match text::counter(value).filter(|_| output.is_terminal()) {
         _ if args.hex => output.line(text::hex(value)),
         _ if args.number => output.line(number_of(entry)?),
         _ if args.raw => output.raw(value),

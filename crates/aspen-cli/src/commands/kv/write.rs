@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use aspen_client::txn::Database;
 use aspen_core::expiry::Expiry;
+use aspen_layers::number;
 use aspen_core::{
     AtomicOperation, Compare, Key, KeyRange, KeyValueStore, Operation, OperationResult, Projection,
     Rejection, Revision, SCAN_RESULTS_MAX, ScanRequest, Transaction, TransactionOutcome,
@@ -24,7 +25,7 @@ use crate::commands::input;
 use crate::exit::CliError;
 use crate::output::Output;
 use crate::removal::check_removal;
-use crate::{number, text};
+use crate::text;
 
 pub(crate) async fn set(
     store: &dyn KeyValueStore,

@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use super::panel;
 use crate::commands::top::app::App;
 use crate::commands::top::key_tree::TreeItem;
-use crate::{number, text};
+use crate::text;
 
 /// The lines of the history, and of the changes.
 pub(super) const LIST_HEIGHT: u16 = 7;
@@ -60,7 +60,7 @@ fn readable(value: &[u8]) -> String {
     let (shown, rest) = value.split_at(value.len().min(VALUE_SHOWN_BYTES_MAX));
     let text = match serde_json::from_slice::<IgnoredAny>(value) {
         Ok(_) => text::printable(&indented(shown)),
-        Err(_) => number::counter_text(value).unwrap_or_else(|| text::printable(shown)),
+        Err(_) => text::counter(value).unwrap_or_else(|| text::printable(shown)),
     };
     text.replace('\t', "    ") + if rest.is_empty() { "" } else { "…" }
 }
