@@ -56,7 +56,7 @@ impl<C: Codec> Collection<C> {
 
     /// Builds an index until it is readable, and collects its statistics. It needs no tuning: steps
     /// take more records while they are quick, fewer when they conflict with writes, and pause
-    /// while the store is busy.
+    /// while other clients' requests are slow.
     ///
     /// # Errors
     /// As [`IndexBuild::step`].
@@ -150,12 +150,7 @@ impl<C: Codec> IndexBuild<C> {
             StepOutcome::Cleared(worked, _)
             | StepOutcome::Worked(worked)
             | StepOutcome::Indexed(worked, _) => {
-                let rest = self.pace.done(worked, took);
-                if !rest.is_zero() {
-                    // It would be out of date after the pause.
-                    self.ahead = None;
-                    runtime::sleep(rest).await;
-                }
+                self.pace.done(worked, took);
                 self.pace.yield_to_clients(&self.collection.inner.database, worked).await;
             }
         }

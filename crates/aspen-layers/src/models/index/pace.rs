@@ -21,27 +21,18 @@ const STEP_MAX: usize = 3_000;
 /// round trip. Longer steps conflict with more writes.
 const STEP_TARGET: Duration = Duration::from_millis(100);
 
-/// When a record takes this many times as long as in the fastest step, the store counts as busy.
-const BUSY_FACTOR: f64 = 4.0;
-
-/// The longest pause after a step.
-const REST_MAX: Duration = Duration::from_secs(1);
-
-/// Adapts the size of steps: they grow until they take the target duration, halve when they
-/// conflict with writes, and are followed by a pause of their own duration when the store is busy.
+/// Adapts the size of steps: they grow until they take the target duration, and halve when they
+/// conflict with writes.
 pub(crate) struct Pace {
     size: usize,
     size_max: usize,
-    /// The fastest step so far, in seconds for each record. It is raised slowly over time, since
-    /// the store may have grown.
-    best: Option<f64>,
     /// Made after the first step that has records, so that empty collections need none.
     throttle: Option<Arc<Throttle>>,
 }
 
 impl Default for Pace {
     fn default() -> Self {
-        Self { size: FIRST, size_max: STEP_MAX, best: None, throttle: None }
+        Self { size: FIRST, size_max: STEP_MAX, throttle: None }
     }
 }
 
@@ -62,25 +53,18 @@ impl Pace {
         self.size
     }
 
-    /// Records a finished step; returns the pause before the next one.
-    pub(crate) fn done(&mut self, count: usize, took: Duration) -> Duration {
+    /// Records a finished step.
+    pub(crate) fn done(&mut self, count: usize, took: Duration) {
         // The duration of a step that is far from full says little.
         if count * 2 < self.size {
-            return Duration::ZERO;
+            return;
         }
-        let each = took.as_secs_f64() / count as f64;
-        let best = self.best.map_or(each, |best| (best * 1.02).min(each));
-        self.best = Some(best);
         self.size = match took {
             _ if self.size < FIRST => (self.size * 2).min(self.size_max),
             took if took > STEP_TARGET => (self.size / 2).max(FIRST),
             took if took * 2 < STEP_TARGET => (self.size * 2).min(self.size_max),
             _ => self.size,
         };
-        match each > best * BUSY_FACTOR {
-            true => took.min(REST_MAX),
-            false => Duration::ZERO,
-        }
     }
 
     /// Waits after a step while other clients' requests are slow.
@@ -110,24 +94,16 @@ mod tests {
         let mut pace = Pace::default();
         for _ in 0..10 {
             let took = Duration::from_micros(pace.size() as u64);
-            assert_eq!(pace.done(pace.size(), took), Duration::ZERO);
+            pace.done(pace.size(), took);
         }
         assert_eq!(pace.size(), STEP_MAX);
-        pace.failed();
+        pace.done(STEP_MAX, STEP_TARGET * 2);
         assert_eq!(pace.size(), STEP_MAX / 2);
+        pace.failed();
+        assert_eq!(pace.size(), STEP_MAX / 4);
         for _ in 0..20 {
             pace.failed();
         }
         assert_eq!(pace.size(), 1);
-    }
-
-    #[test]
-    fn a_step_among_others_is_followed_by_a_rest() {
-        let mut pace = Pace::default();
-        pace.done(256, Duration::from_millis(60));
-        let took = Duration::from_millis(600);
-        assert_eq!(pace.done(256, took), took);
-        assert_eq!(pace.size(), 256);
-        assert_eq!(pace.done(256, Duration::from_secs(60)), REST_MAX);
     }
 }

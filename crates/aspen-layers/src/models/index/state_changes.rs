@@ -88,7 +88,8 @@ impl<C: Codec> Collection<C> {
             let Some((cleared, last)) = self.inner.database.run(step).await? else { return Ok(()) };
             after = Some(last);
             progress.add(cleared);
-            runtime::sleep(pace.done(cleared, runtime::now().duration_since(began))).await;
+            pace.done(cleared, runtime::elapsed(began));
+            pace.yield_to_clients(&self.inner.database, cleared).await;
         }
     }
 }

@@ -3,7 +3,6 @@
 //! A step finds the next matching ids in a snapshot, where a long search conflicts with nothing.
 //! Its transaction then reads only those documents, and checks the filter again.
 
-use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant, boxed};
 use aspen_core::{InvalidRequest, Key, Value};
@@ -60,8 +59,8 @@ pub struct BulkRun {
     /// Whether no document matches after `ids`.
     is_last_step: bool,
     began: Instant,
-    /// The documents of the last committed step, and the pause that is due after it.
-    rest: (usize, Duration),
+    /// The documents of the last committed step, for which the next one waits.
+    worked: usize,
     attempt: Mutex<Option<Attempt>>,
 }
 
@@ -70,9 +69,9 @@ impl BulkRun {
     pub fn new(change: BulkChange) -> Self {
         let mut pace = Pace::default();
         pace.limit(STEP_DOCUMENTS_MAX);
-        let (began, rest, attempt) = (runtime::now(), Default::default(), Mutex::default());
+        let (began, worked, attempt) = (runtime::now(), 0, Mutex::default());
         let (ids, progress, is_last_step) = Default::default();
-        Self { change, checkpoint: None, progress, pace, ids, is_last_step, began, rest, attempt }
+        Self { change, checkpoint: None, progress, pace, ids, is_last_step, began, worked, attempt }
     }
 
     /// Returns what has been committed.
@@ -98,8 +97,7 @@ impl BulkRun {
             None => self.first_checkpoint().await?,
         };
         self.checkpoint = Some(Checkpoint { last: last.clone(), end: end.clone() });
-        let (worked, pause) = std::mem::take(&mut self.rest);
-        runtime::sleep(pause).await;
+        let worked = std::mem::take(&mut self.worked);
         self.pace.yield_to_clients(documents.database(), worked).await;
         let id = field(ID_PATH);
         let filter = Predicate::And(vec![self.change.filter.clone(), id.gt(last), id.le(end)]);
@@ -201,10 +199,10 @@ impl BulkRun {
             if attempt.size < self.ids.len() {
                 self.pace.shrink_to(attempt.size);
             }
-            let worked = attempt.documents.len();
-            self.rest = (worked, self.pace.done(attempt.size, runtime::elapsed(self.began)));
+            self.worked = attempt.documents.len();
+            self.pace.done(attempt.size, runtime::elapsed(self.began));
             self.checkpoint = Some(attempt.reached);
-            self.progress.matched += worked as u64;
+            self.progress.matched += self.worked as u64;
             self.progress.changed += attempt.changed as u64;
         }
         self.progress()
