@@ -4,21 +4,20 @@
 //! each reserving its worst case, and then *held* at their true size until the client has read
 //! them. One that finds no room is dropped, and made again once there is room.
 
+mod budget;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use self::budget::PATIENCE;
+pub use self::budget::{Budget, Exhausted, Permit};
 use crate::{ReadError, WriteFailure, runtime};
 
 tokio::task_local! {
     static CURRENT: Option<Arc<RequestMemory>>;
 }
-
-/// How long a request waits for memory before it is refused as overloaded.
-const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A batch may always hold this much, so large responses cannot lock small ones out.
 const SMALL_BYTES: usize = 64 * 1024;
@@ -30,6 +29,12 @@ const RESPONSE_COPIES: usize = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("other requests are using the node's memory (memory_bytes_max)")]
 pub struct OutOfMemory;
+
+impl From<Exhausted> for OutOfMemory {
+    fn from(_: Exhausted) -> Self {
+        Self
+    }
+}
 
 impl From<OutOfMemory> for ReadError {
     fn from(error: OutOfMemory) -> Self {
@@ -43,102 +48,28 @@ impl From<OutOfMemory> for WriteFailure {
     }
 }
 
-/// A limited number of bytes. Reservations that wait are served in order.
-#[derive(Debug, Default)]
-pub struct MemoryPool {
-    bytes_max: usize,
-    used: AtomicUsize,
-    released: Notify,
-    queue: tokio::sync::Mutex<()>,
-}
-
-// No panic can leave the counter in between two states.
-impl std::panic::RefUnwindSafe for MemoryPool {}
-
-/// Bytes of a pool, which are returned when this is dropped.
-#[derive(Debug)]
-pub struct ReservedMemory {
-    pool: Arc<MemoryPool>,
-    bytes: usize,
-}
-
-impl Drop for ReservedMemory {
-    fn drop(&mut self) {
-        self.pool.used.fetch_sub(self.bytes, Relaxed);
-        self.pool.released.notify_waiters();
-    }
-}
-
-impl MemoryPool {
-    fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self { bytes_max, ..Self::default() })
-    }
-
-    /// Returns the bytes that are reserved.
-    pub fn used_bytes(&self) -> usize {
-        self.used.load(Relaxed)
-    }
-
-    /// Reserves at once or not at all. An unused pool grants any size, so everything gets its turn.
-    pub fn try_reserve(self: &Arc<Self>, bytes: usize) -> Option<ReservedMemory> {
-        let add = |used: usize| (used == 0 || used + bytes <= self.bytes_max).then(|| used + bytes);
-        self.used.try_update(Relaxed, Relaxed, add).ok()?;
-        Some(ReservedMemory { pool: self.clone(), bytes })
-    }
-
-    /// Waits for room. The caller bounds the wait.
-    pub async fn reserve(self: &Arc<Self>, bytes: usize) -> ReservedMemory {
-        let _turn = self.queue.lock().await;
-        runtime::wait_for(&self.released, || self.try_reserve(bytes)).await
-    }
-
-    /// Waits a short while for room.
-    ///
-    /// # Errors
-    /// If there is none by then.
-    pub async fn reserve_soon(
-        self: &Arc<Self>,
-        bytes: usize,
-    ) -> Result<ReservedMemory, OutOfMemory> {
-        match self.queue.try_lock().ok().and_then(|_turn| self.try_reserve(bytes)) {
-            Some(reserved) => Ok(reserved),
-            None => {
-                Box::pin(runtime::timeout(PATIENCE, self.reserve(bytes))).await.or(Err(OutOfMemory))
-            }
-        }
-    }
-
-    fn overdraw(self: &Arc<Self>, bytes: usize) -> ReservedMemory {
-        self.used.fetch_add(bytes, Relaxed);
-        ReservedMemory { pool: self.clone(), bytes }
-    }
-}
-
-/// The pools of one node. Whoever holds bytes of one waits only for those listed after it, except
+/// The budgets of one node. Whoever holds bytes of one waits only for those listed after it, except
 /// with a timeout.
 #[derive(Debug)]
 pub struct MemoryAccount {
-    /// The node's `memory_bytes_max`, from which all limits are derived.
-    pub budget_bytes: usize,
     /// Queries that read shards through other queries.
-    pub outer_queries: Arc<MemoryPool>,
+    pub outer_queries: Budget,
     /// Queries on one state.
-    pub inner_queries: Arc<MemoryPool>,
+    pub inner_queries: Budget,
     /// Watch polls that are collecting events.
-    pub watch_rounds: Arc<MemoryPool>,
+    pub watch_rounds: Budget,
     /// Disk space, which is memory too if the temporary directory is a tmpfs.
-    pub temporary_files: Arc<MemoryPool>,
+    pub temporary_files: Budget,
     /// Responses, and the aggregates of queries.
-    pub held: Arc<MemoryPool>,
-    staged: Arc<MemoryPool>,
+    pub held: Budget,
+    staged: Budget,
 }
 
 impl MemoryAccount {
     /// Returns the account of a node whose caches take `budget_bytes`.
     pub fn new(budget_bytes: usize) -> Arc<Self> {
-        let eighths = |count: usize| MemoryPool::new((budget_bytes / 8).saturating_mul(count));
+        let eighths = |count: usize| Budget::new((budget_bytes / 8).saturating_mul(count));
         Arc::new(Self {
-            budget_bytes,
             outer_queries: eighths(5),
             inner_queries: eighths(2),
             watch_rounds: eighths(1),
@@ -153,14 +84,14 @@ impl MemoryAccount {
 #[derive(Debug)]
 pub struct RequestMemory {
     account: Arc<MemoryAccount>,
-    held: Mutex<ReservedMemory>,
+    held: Mutex<Permit>,
     grew: Notify,
 }
 
 impl RequestMemory {
     /// Returns the memory of a new batch.
     pub fn new(account: Arc<MemoryAccount>) -> Arc<Self> {
-        let held = Mutex::new(account.held.overdraw(0));
+        let held = Mutex::new(account.held.empty_permit());
         Arc::new(Self { account, held, grew: Notify::new() })
     }
 
@@ -180,29 +111,30 @@ impl RequestMemory {
     }
 
     fn held_bytes(&self) -> usize {
-        self.held.lock().bytes
+        self.held.lock().amount()
     }
 
-    fn keep(&self, mut reserved: ReservedMemory) {
-        self.held.lock().bytes += std::mem::take(&mut reserved.bytes);
+    fn keep(&self, reserved: Permit) {
+        self.held.lock().merge(reserved);
         self.grew.notify_waiters();
     }
 
-    /// Reserves without waiting, and always succeeds for the first few bytes of a batch.
-    pub fn try_reserve(&self, bytes: usize) -> Option<ReservedMemory> {
-        let (pool, is_small) = (&self.account.held, self.held_bytes() + bytes <= SMALL_BYTES);
-        if is_small { Some(pool.overdraw(bytes)) } else { pool.try_reserve(bytes) }
+    /// Reserves without waiting, and always succeeds for the first few bytes of a batch. While
+    /// nothing is held, it grants any size, so everything gets its turn.
+    pub fn try_reserve(&self, bytes: usize) -> Option<Permit> {
+        let (held, is_small) = (&self.account.held, self.held_bytes() + bytes <= SMALL_BYTES);
+        held.try_take(bytes).ok().or_else(|| (is_small || held.used() == 0).then(|| held.overdraw(bytes)))
     }
 
     /// Waits for room, but only while this batch holds little: its responses are sent together, so
     /// it could be waiting for itself.
-    async fn wait_for_room(&self, bytes: usize) -> Result<ReservedMemory, OutOfMemory> {
+    async fn wait_for_room(&self, bytes: usize) -> Result<Permit, OutOfMemory> {
         tokio::select! {
             biased;
             () = runtime::wait_until(&self.grew, || self.held_bytes() > SMALL_BYTES) => {
                 Err(OutOfMemory)
             }
-            reserved = self.account.held.reserve(bytes) => Ok(reserved),
+            reserved = self.account.held.take(bytes) => Ok(reserved),
         }
     }
 
@@ -216,9 +148,9 @@ impl RequestMemory {
         make: impl Fn() -> F,
         bytes_of: impl Fn(&T) -> usize,
     ) -> Result<T, OutOfMemory> {
-        let mut room: Option<ReservedMemory> = None;
+        let mut room: Option<Permit> = None;
         loop {
-            let staged = self.account.staged.reserve_soon(bytes_max).await?;
+            let staged = self.account.staged.take_soon(bytes_max).await?;
             let response = make().await;
             let bytes = RESPONSE_COPIES * bytes_of(&response);
             let granted = room.map(|_room| self.account.held.overdraw(bytes));
@@ -282,9 +214,9 @@ mod tests {
         assert_eq!(now(&mut waiting), None);
         drop(first);
         assert_eq!(waiting.await, Ok(MIB));
-        assert_eq!(account.held.used_bytes(), 2 * MIB);
+        assert_eq!(account.held.used(), 2 * MIB);
         drop(second);
-        assert_eq!(account.held.used_bytes() + account.staged.used_bytes(), 0);
+        assert_eq!(account.held.used() + account.staged.used(), 0);
     }
 
     #[tokio::test(start_paused = true)]
@@ -297,6 +229,6 @@ mod tests {
         assert_eq!(now(&mut waiting), None);
         drop(first);
         waiting.await;
-        assert_eq!(account.held.used_bytes(), 2 * MIB);
+        assert_eq!(account.held.used(), 2 * MIB);
     }
 }

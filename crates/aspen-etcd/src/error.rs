@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use aspen_core::memory::Exhausted;
 use aspen_core::{
     ClassifiedError, InvalidRequest, ReadError, Rejection, WriteError, WriteFailure, wording,
 };
@@ -105,6 +106,12 @@ impl Error {
 
 pub(crate) fn require(holds: bool, error: Error) -> Result<()> {
     if holds { Ok(()) } else { Err(error) }
+}
+
+impl From<Exhausted> for Error {
+    fn from(_: Exhausted) -> Self {
+        Self::TOO_MANY_REQUESTS
+    }
 }
 
 impl From<InvalidRequest> for Error {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use aspen_core::memory::Budget;
 use aspen_core::Revision;
 use aspen_core::etcd::EtcdCommand;
 use aspen_core::runtime::{self, watch};
@@ -12,7 +13,6 @@ use futures_util::future::join4;
 use futures_util::stream::BoxStream;
 
 use crate::auth::Auth;
-use crate::budget::Budget;
 use crate::error::{Code, Error, Result};
 use crate::kv::CountCache;
 use crate::outpaced::unless_outpaced;
@@ -36,6 +36,9 @@ const ETCD_SNAPSHOTS_MAX: usize = 2;
 
 /// A request or response up to this size is served even while memory is full.
 pub(crate) const SMALL_MESSAGE_BYTES: usize = 32 * 1024;
+
+/// When memory runs out, a client that does not read is disconnected within two of these intervals.
+pub(crate) const STALL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The messages of a streaming call.
 pub type Messages<T> = BoxStream<'static, std::result::Result<T, Error>>;
@@ -106,9 +109,9 @@ impl Gateway {
     #[doc(hidden)]
     pub fn new(backend: Arc<dyn Backend>, options: GatewayOptions) -> Arc<Self> {
         let memory =
-            Budget::new(options.memory_bytes_max.min(MEMORY_BYTES_MAX), SMALL_MESSAGE_BYTES);
+            Budget::new(options.memory_bytes_max.min(MEMORY_BYTES_MAX));
         let (auth, hub, counts, floor, is_leader_lost, candidacies) = Default::default();
-        let snapshots = Budget::new(ETCD_SNAPSHOTS_MAX, 0);
+        let snapshots = Budget::new(ETCD_SNAPSHOTS_MAX);
         Arc::new(Self {
             backend,
             options,

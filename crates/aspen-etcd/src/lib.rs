@@ -19,7 +19,6 @@ mod auth;
 mod backend;
 #[cfg(all(any(feature = "server", feature = "import"), not(madsim)))]
 mod bolt_format;
-mod budget;
 mod compactor;
 mod concurrency;
 mod defragment;

@@ -17,6 +17,7 @@ mod tls;
 
 use std::sync::Arc;
 
+use aspen_core::memory::Budget;
 use aspen_core::runtime::watch;
 use aspen_core::trace::LogLimit;
 use aspen_core::web_page;
@@ -28,7 +29,6 @@ use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use tonic::body::Body;
 
 use crate::Gateway;
-use crate::budget::Budget;
 #[doc(hidden)]
 pub use authority::AuthorityFilter;
 pub use connection::bind;
@@ -77,7 +77,7 @@ impl Server {
     pub fn new(gateway: Arc<Gateway>, metrics: Arc<CallMetrics>, page: MetricsPage) -> Arc<Self> {
         let [connections, unary_calls, streams] =
             [ETCD_CONNECTIONS_MAX, UNARY_CALLS_MAX, ETCD_STREAMS_MAX]
-                .map(|max| Budget::new(max, 0));
+                .map(Budget::new);
         Arc::new(Self {
             gateway,
             metrics,

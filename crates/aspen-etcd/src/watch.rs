@@ -19,7 +19,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
 
 use crate::auth::{Principal, needs};
-use crate::budget::STALL_INTERVAL;
+use crate::gateway::STALL_INTERVAL;
 use crate::error::{Error, Result};
 use crate::proto::{self, FilterType, WatchCreateRequest, WatchRequest, WatchResponse, signed};
 use crate::{Code, Gateway, Messages, ReplicaState};

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_core::memory::Permit;
 use aspen_core::{InvalidRequest, TRANSACTION_BYTES_MAX, runtime};
 use aspen_layers::document;
 use axum::body::{Body, HttpBody};
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use serde_json::Value as Json;
 
-use crate::limits::{Limit, Permit, SMALL_BYTES};
+use crate::limits::{Limit, SMALL_BYTES};
 use crate::problem::{Code, Result};
 
 /// The largest transaction in base64, and the JSON around it.
@@ -35,7 +36,7 @@ pub(crate) async fn receive(
 ) -> Result<(Bytes, Permit)> {
     check(limit, body.size_hint().lower().try_into().unwrap_or(usize::MAX))?;
     let (mut chunks, mut bytes, mut permit) =
-        (body.into_data_stream(), Vec::new(), memory.take(0)?);
+        (body.into_data_stream(), Vec::new(), memory.budget.empty_permit());
     let started = runtime::now();
     loop {
         let allowed = BODY_GRACE + Duration::from_secs((bytes.len() / BYTES_PER_S_MIN) as u64);
@@ -110,7 +111,7 @@ mod tests {
             let memory = Limit::new("memory", memory_bytes);
             let refusal = receive(endless(chunk_bytes), JSON_SIZE, &memory).await.unwrap_err();
             assert_eq!(refusal.code, code);
-            assert!(memory.take(memory_bytes as usize).is_ok());
+            assert!(memory.take(memory_bytes).is_ok());
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aspen_client::txn::Database;
 use aspen_client::{Client, ShardClient};
+use aspen_core::memory::Permit;
 use aspen_core::{InvalidRequest, KeyValueStore, VALUE_BYTES_MAX, Value, runtime};
 use aspen_layers::Namespace;
 use aspen_layers::coordination::Coordinator;
@@ -19,7 +20,6 @@ use crate::Server;
 use crate::body::{self, JSON_SIZE, SizeLimit};
 use crate::clients::Caller;
 use crate::idempotency::Idempotency;
-use crate::limits::Permit;
 use crate::params::Params;
 use crate::problem::{Code, Result, invalid};
 use crate::routes::Route;
@@ -69,7 +69,7 @@ impl Call {
         if caller.limits.is_crowded() {
             caller.client.shed_stalled_requests();
         }
-        let memory = caller.limits.memory.take(0)?;
+        let memory = caller.limits.memory.budget.empty_permit();
         let (body, permit) = (Mutex::new(body), Some(caller.limits.requests.take(1)?));
         Ok(Self {
             server,

@@ -24,7 +24,7 @@ use crate::problem::{Code, Problem, Result};
 use crate::queried::QueriedCollections;
 
 const HTTP_TICKETS_MAX: usize = 256;
-const HTTP_HANDSHAKES_MAX: u32 = 32;
+const HTTP_HANDSHAKES_MAX: usize = 32;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use aspen_core::memory::{Budget, Permit};
 use aspen_core::runtime;
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
@@ -13,13 +14,11 @@ use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::limits::{Limit, Permit};
-
 /// Limits the TLS handshake and the arrival of the first request's headers.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Connections {
-    pub(crate) limit: Limit,
+    pub(crate) limit: Budget,
     idle: Mutex<IdleList>,
 }
 
@@ -49,16 +48,15 @@ pub(crate) struct BusyBody {
 }
 
 impl Connections {
-    pub(crate) fn new(count_max: u32) -> Arc<Self> {
-        let limit = Limit::new("HTTP_CONNECTIONS_MAX", count_max);
-        Arc::new(Self { limit, idle: Mutex::default() })
+    pub(crate) fn new(count_max: usize) -> Arc<Self> {
+        Arc::new(Self { limit: Budget::new(count_max), idle: Mutex::default() })
     }
 
     /// Returns `None` if all connections are busy.
     pub(crate) async fn admit(self: &Arc<Self>) -> Option<Arc<Connection>> {
-        let _permit = match self.limit.take(1) {
+        let _permit = match self.limit.try_take(1) {
             Ok(permit) => permit,
-            Err(_) if self.evict() => self.limit.take_soon().await.ok()?,
+            Err(_) if self.evict() => self.limit.take_soon(1).await.ok()?,
             Err(_) => return None,
         };
         let eviction = Arc::default();

@@ -1,36 +1,30 @@
 //! Limits on what one ticket, and all tickets together, can make the server hold.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use aspen_core::runtime;
+use aspen_core::memory::{Budget, Exhausted, Permit};
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::problem::{Code, Problem, Result};
 
-pub(crate) const HTTP_CONNECTIONS_MAX: u32 = 8_192;
+pub(crate) const HTTP_CONNECTIONS_MAX: usize = 8_192;
 
 // These apply to each ticket. See `server_size` for the total.
-const HTTP_REQUESTS_MAX: u32 = 1_024;
-const HTTP_WATCHES_MAX: u32 = 2_048;
+const HTTP_REQUESTS_MAX: usize = 1_024;
+const HTTP_WATCHES_MAX: usize = 2_048;
 
 /// Separate from other requests, which renew leases and end the waits.
-const HTTP_WAITS_MAX: u32 = 1_024;
+const HTTP_WAITS_MAX: usize = 1_024;
 
 /// Requests whose body is slow to arrive.
-const HTTP_UPLOADS_MAX: u32 = 1_024;
+const HTTP_UPLOADS_MAX: usize = 1_024;
 
 /// Requests that can each read megabytes before their response is counted.
-const HTTP_QUERIES_MAX: u32 = 64;
+const HTTP_QUERIES_MAX: usize = 64;
 
 /// Request bodies, their parsed form, and unsent responses.
-const HTTP_BUFFERED_BYTES_MAX: u32 = 512 << 20;
+const HTTP_BUFFERED_BYTES_MAX: usize = 512 << 20;
 
 /// Smaller bodies are bounded by the number of connections, so they pass when memory is short.
 pub(crate) const SMALL_BYTES: usize = 16 * 1024;
-
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 
 const _: () = assert!(
     server_size(HTTP_REQUESTS_MAX + HTTP_WATCHES_MAX + HTTP_WAITS_MAX + HTTP_UPLOADS_MAX)
@@ -38,13 +32,9 @@ const _: () = assert!(
 );
 
 /// Leaves room for others while one ticket is at its limit.
-const fn server_size(ticket_size: u32) -> u32 {
+const fn server_size(ticket_size: usize) -> usize {
     ticket_size + ticket_size / 4
 }
-
-/// An amount that is returned to its limits when this is dropped.
-#[derive(Debug)]
-pub(crate) struct Permit(Vec<OwnedSemaphorePermit>);
 
 #[derive(Clone)]
 pub(crate) struct Limits {
@@ -56,20 +46,11 @@ pub(crate) struct Limits {
     pub(crate) memory: Limit,
 }
 
+/// A budget, and its name in errors. A ticket's is a part of the server's.
 #[derive(Clone)]
 pub(crate) struct Limit {
     name: &'static str,
-    size: u32,
-    free: Arc<Semaphore>,
-    /// The server's limit, if this one is a ticket's.
-    server: Option<Box<Limit>>,
-}
-
-impl Permit {
-    /// Adds a permit of the same limit.
-    pub(crate) fn merge(&mut self, other: Self) {
-        self.0.iter_mut().zip(other.0).for_each(|(own, other)| own.merge(other));
-    }
+    pub(crate) budget: Budget,
 }
 
 impl Limits {
@@ -88,10 +69,8 @@ impl Limits {
     /// Returns whether requests are about to be refused. Stalled writes cannot always be shed, so
     /// their limit counts as reached earlier.
     pub(crate) fn is_crowded(&self) -> bool {
-        let is_nearly_full =
-            |limit: &Limit| limit.free.available_permits() < limit.size as usize / 4;
-        self.queries.levels().any(|limit| limit.free.available_permits() == 0)
-            || self.requests.levels().any(is_nearly_full)
+        self.queries.budget.levels().any(|level| level.used() >= level.max())
+            || self.requests.budget.levels().any(|level| level.used() > level.max() / 4 * 3)
     }
 
     pub(crate) fn for_ticket(&self) -> Self {
@@ -107,35 +86,21 @@ impl Limits {
 }
 
 impl Limit {
-    pub(crate) fn new(name: &'static str, size: u32) -> Self {
-        Self { name, size, free: Arc::new(Semaphore::new(size as usize)), server: None }
+    pub(crate) fn new(name: &'static str, size: usize) -> Self {
+        Self { name, budget: Budget::new(size) }
     }
 
-    fn share(&self, size: u32) -> Self {
-        Self { server: Some(Box::new(self.clone())), ..Self::new(self.name, size) }
-    }
-
-    fn levels(&self) -> impl Iterator<Item = &Self> {
-        std::iter::once(self).chain(self.server.as_deref())
+    fn share(&self, size: usize) -> Self {
+        Self { name: self.name, budget: self.budget.part(size) }
     }
 
     pub(crate) fn take(&self, amount: usize) -> Result<Permit> {
-        let amount = u32::try_from(amount).map_err(|_| self.exceeded())?;
-        let take = |limit: &Self| {
-            limit.free.clone().try_acquire_many_owned(amount).map_err(|_| limit.exceeded())
-        };
-        self.levels().map(take).collect::<Result<_>>().map(Permit)
+        self.budget.try_take(amount).map_err(|level| self.exceeded(level))
     }
 
     /// Takes one unit, and waits briefly for it, so that a burst is not refused.
     pub(crate) async fn take_soon(&self) -> Result<Permit> {
-        let mut permits = Vec::new();
-        for limit in self.levels().collect::<Vec<_>>() {
-            let taken = runtime::timeout(QUEUE_TIMEOUT, limit.free.clone().acquire_owned()).await;
-            permits
-                .push(taken.ok().and_then(|permit| permit.ok()).ok_or_else(|| limit.exceeded())?);
-        }
-        Ok(Permit(permits))
+        self.budget.take_soon(1).await.map_err(|level| self.exceeded(level))
     }
 
     /// Counts bytes against the limit until they are dropped.
@@ -146,15 +111,9 @@ impl Limit {
         Ok(Bytes::from_owner(HeldBytes { _permit: self.take(bytes.len())?, bytes }))
     }
 
-    /// Waits until all permits have been returned.
-    pub(crate) async fn idle(&self) {
-        let _ = self.free.acquire_many(self.size).await;
-    }
-
-    fn exceeded(&self) -> Problem {
-        let Self { name, size, .. } = self;
-        let holder = if self.server.is_some() { "ticket" } else { "server" };
-        Code::Overloaded.because(format!("the {holder} is at its limit of {size} ({name}); retry"))
+    fn exceeded(&self, Exhausted { max, is_part }: Exhausted) -> Problem {
+        let (holder, name) = (if is_part { "ticket" } else { "server" }, self.name);
+        Code::Overloaded.because(format!("the {holder} is at its limit of {max} ({name}); retry"))
     }
 }
 
@@ -188,8 +147,7 @@ mod tests {
     fn a_ticket_at_its_limit_leaves_room_for_another() {
         let server = Limits::of_server();
         let [greedy, other] = [server.for_ticket().queries, server.for_ticket().queries];
-        let mut held = greedy.take(60).unwrap();
-        held.merge(greedy.take(4).unwrap());
+        let held = greedy.take(64).unwrap();
         assert!(greedy.take(1).is_err());
         assert!(other.take(16).is_ok() && other.take(17).is_err());
         drop(held);

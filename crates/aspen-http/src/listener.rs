@@ -60,7 +60,7 @@ pub(crate) async fn serve(
     server.stopping.send_replace(true);
     let drained = async {
         connections.limit.idle().await;
-        server.limits.requests.idle().await;
+        server.limits.requests.budget.idle().await;
     };
     if runtime::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
         tracing::error!("stopping with unfinished requests");

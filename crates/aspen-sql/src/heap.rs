@@ -8,7 +8,7 @@ use std::ffi::{c_int, c_void};
 use std::ptr;
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use aspen_core::memory::{MemoryAccount, MemoryPool, ReservedMemory};
+use aspen_core::memory::{Budget, MemoryAccount, Permit};
 use rusqlite::ffi::{self, sqlite3_mem_methods};
 
 /// What a query's permit covers: a page cache and a sorter.
@@ -17,12 +17,9 @@ pub(crate) const PERMIT_BYTES: usize = 16 << 20;
 /// More is reserved in steps of this size.
 const STEP_BYTES: usize = 1 << 20;
 
-/// The budget that stands in for a node's if a query has none, as in an embedded database. All such
-/// queries of a process share it.
-const DEFAULT_BUDGET_BYTES: usize = 512 << 20;
-
-static DEFAULT_POOL: LazyLock<Arc<MemoryPool>> =
-    LazyLock::new(|| MemoryAccount::new(DEFAULT_BUDGET_BYTES).held.clone());
+/// What the queries of this process's own clients share. Those of remote clients use the node's
+/// account.
+static LOCAL_QUERIES: LazyLock<Budget> = LazyLock::new(|| Budget::new(256 << 20));
 
 /// Runs when the program is loaded. The allocator can be set only before SQLite's first use, which
 /// may be the host application's.
@@ -40,25 +37,20 @@ struct ParentAllocator {
     size: unsafe extern "C" fn(*mut c_void) -> c_int,
 }
 
-struct QueryHeap {
-    pool: Arc<MemoryPool>,
-    steps: Vec<ReservedMemory>,
-}
-
 thread_local! {
     /// What the query on this thread can allocate without another step, if one is counted.
     static ROOM: Cell<Option<isize>> = const { Cell::new(None) };
-    static HEAP: RefCell<Option<QueryHeap>> = const { RefCell::new(None) };
+    static HEAP: RefCell<Option<Permit>> = const { RefCell::new(None) };
 }
 
 /// Counts SQLite's allocations on this thread until it is dropped.
-pub(crate) struct CountedHeap(Option<isize>, Option<QueryHeap>);
+pub(crate) struct CountedHeap(Option<isize>, Option<Permit>);
 
 impl CountedHeap {
     pub(crate) fn new(account: Option<&Arc<MemoryAccount>>) -> Self {
-        let pool = account.map_or(&*DEFAULT_POOL, |account| &account.held).clone();
+        let budget = account.map_or(&*LOCAL_QUERIES, |account| &account.held);
         let room = ROOM.replace(Some(PERMIT_BYTES.cast_signed()));
-        Self(room, HEAP.replace(Some(QueryHeap { pool, steps: Vec::new() })))
+        Self(room, HEAP.replace(Some(budget.empty_permit())))
     }
 }
 
@@ -73,10 +65,7 @@ impl Drop for CountedHeap {
 pub(crate) fn charge(bytes: isize) -> bool {
     let Some(mut room) = ROOM.get() else { return true };
     while room < bytes {
-        let has_grown = HEAP.with_borrow_mut(|heap| {
-            let heap = heap.as_mut()?;
-            heap.pool.try_reserve(STEP_BYTES).map(|step| heap.steps.push(step))
-        });
+        let has_grown = HEAP.with_borrow_mut(|heap| heap.as_mut()?.try_grow(STEP_BYTES, 0).ok());
         if has_grown.is_none() {
             return false;
         }

@@ -1,13 +1,11 @@
 //! The limits on running and waiting queries.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::memory::{MemoryAccount, RequestMemory, ReservedMemory};
+use aspen_core::memory::{Budget, Exhausted, MemoryAccount, Permit, RequestMemory};
 use aspen_core::{ReadError, SqlError, runtime};
 use futures_util::future::{Either, OptionFuture, select};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::heap::PERMIT_BYTES;
 use crate::stop::StopSignal;
@@ -29,25 +27,21 @@ const OUTER_QUERY_BYTES: usize = PERMIT_BYTES + (24 << 20);
 /// The limits on running and waiting queries.
 #[derive(Debug)]
 pub struct QueryPermits {
-    running: Arc<Semaphore>,
-    waiting: Semaphore,
+    running: Budget,
+    waiting: Budget,
     is_outer: bool,
 }
 
 /// The turn and the memory of a running query.
 pub struct QueryPermit {
-    _turn: OwnedSemaphorePermit,
-    _memory: Option<ReservedMemory>,
+    _turn: Permit,
+    _memory: Option<Permit>,
 }
 
 impl Default for QueryPermits {
     fn default() -> Self {
-        let running = Arc::new(Semaphore::new(SQL_RUNNING_MAX));
-        Self {
-            running,
-            waiting: Semaphore::new(SQL_RUNNING_MAX + SQL_WAITING_MAX),
-            is_outer: false,
-        }
+        let waiting = Budget::new(SQL_RUNNING_MAX + SQL_WAITING_MAX);
+        Self { running: Budget::new(SQL_RUNNING_MAX), waiting, is_outer: false }
     }
 }
 
@@ -57,10 +51,10 @@ impl QueryPermits {
         Self { is_outer: true, ..Self::default() }
     }
 
-    async fn reserve(&self, account: &MemoryAccount) -> ReservedMemory {
+    async fn reserve(&self, account: &MemoryAccount) -> Permit {
         match self.is_outer {
-            true => account.outer_queries.reserve(OUTER_QUERY_BYTES).await,
-            false => account.inner_queries.reserve(PERMIT_BYTES).await,
+            true => account.outer_queries.take(OUTER_QUERY_BYTES).await,
+            false => account.inner_queries.take(PERMIT_BYTES).await,
         }
     }
 
@@ -82,13 +76,12 @@ impl QueryPermits {
         stop: StopSignal,
         query: impl FnOnce(QueryPermit, StopSignal) -> F,
     ) -> Result<T, SqlError> {
-        let _waiting = self.waiting.try_acquire().map_err(|_| {
-            let limit = SQL_RUNNING_MAX + SQL_WAITING_MAX;
-            ReadError::Overloaded(format!("{limit} SQL queries are already running or waiting"))
+        let _waiting = self.waiting.try_take(1).map_err(|Exhausted { max, .. }| {
+            ReadError::Overloaded(format!("{max} SQL queries are already running or waiting"))
         })?;
         let late = stop.clone();
         let answer = async {
-            let _turn = self.running.clone().acquire_owned().await.map_err(|_| closed())?;
+            let _turn = self.running.take(1).await;
             let _memory = OptionFuture::from(stop.account().map(|it| self.reserve(it))).await;
             // Its subqueries and reads are part of this reservation.
             RequestMemory::scope(None, query(QueryPermit { _turn, _memory }, stop)).await

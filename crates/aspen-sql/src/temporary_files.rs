@@ -4,27 +4,27 @@
 use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
-use aspen_core::memory::{MemoryPool, ReservedMemory};
+use aspen_core::memory::{Budget, Permit};
 use rusqlite::ffi::{self, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
 use rusqlite::{Connection, OpenFlags};
 
 const NAME: &CStr = c"aspen-query";
 
 /// Space is reserved in steps of this size.
-const STEP_BYTES: u64 = 1 << 20;
+const STEP_BYTES: usize = 1 << 20;
 
 thread_local! {
     /// The pool of the query that runs on this thread.
-    static POOL: RefCell<Option<Arc<MemoryPool>>> = const { RefCell::new(None) };
+    static POOL: RefCell<Option<Budget>> = const { RefCell::new(None) };
 }
 
 /// Counts the temporary files that this thread opens until it is dropped.
-pub(crate) struct CountingThread(Option<Arc<MemoryPool>>);
+pub(crate) struct CountingThread(Option<Budget>);
 
 impl CountingThread {
-    pub(crate) fn new(pool: Option<Arc<MemoryPool>>) -> Self {
+    pub(crate) fn new(pool: Option<Budget>) -> Self {
         Self(POOL.replace(pool))
     }
 }
@@ -89,8 +89,7 @@ unsafe extern "C" fn open(
 struct Counted {
     methods: sqlite3_io_methods,
     parent: *const sqlite3_io_methods,
-    pool: Arc<MemoryPool>,
-    steps: Vec<ReservedMemory>,
+    space: Permit,
 }
 
 /// Counts a file towards the query on this thread, if it is a temporary one.
@@ -106,7 +105,7 @@ pub unsafe fn count_if_temporary(file: *mut sqlite3_file, flags: c_int) {
         // Version 1 has no memory mapping, which would bypass `write`.
         let methods =
             sqlite3_io_methods { iVersion: 1, xWrite: Some(write), xClose: Some(close), ..*parent };
-        let counted = Counted { methods, parent, pool, steps: Vec::new() };
+        let counted = Counted { methods, parent, space: pool.empty_permit() };
         (*file).pMethods = Box::into_raw(Box::new(counted)).cast();
     }
 }
@@ -120,11 +119,10 @@ unsafe extern "C" fn write(
     // SAFETY: this method is reached only through a `Counted`, and by one thread at a time.
     unsafe {
         let counted = &mut *(*file).pMethods.cast_mut().cast::<Counted>();
-        while (counted.steps.len() as u64) * STEP_BYTES < offset as u64 + len as u64 {
-            let Some(step) = counted.pool.try_reserve(STEP_BYTES as usize) else {
+        while (counted.space.amount() as u64) < offset as u64 + len as u64 {
+            if counted.space.try_grow(STEP_BYTES, 0).is_err() {
                 return ffi::SQLITE_FULL;
-            };
-            counted.steps.push(step);
+            }
         }
         let Some(write) = (*counted.parent).xWrite else { return ffi::SQLITE_INTERNAL };
         write(file, buffer, len, offset)
@@ -157,10 +155,10 @@ mod tests {
         let sort = |kib: u32| {
             let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?) \
                        SELECT i FROM n ORDER BY randomblob(1024)";
-            connection.query_row(sql, [kib], |_| Ok(pool.used_bytes()))
+            connection.query_row(sql, [kib], |_| Ok(pool.used()))
         };
         assert!(sort(4_000).unwrap() >= 4_000 << 10);
         assert_eq!(sort(20_000).unwrap_err().sqlite_error_code(), Some(ErrorCode::DiskFull));
-        assert_eq!(pool.used_bytes(), 0);
+        assert_eq!(pool.used(), 0);
     }
 }

@@ -6,6 +6,7 @@ use aspen_core::etcd::Keys;
 use aspen_core::{KeyRange, KeyValue, Projection, Revision, SCAN_RESULTS_MAX, ScanRequest};
 
 use super::View;
+use crate::gateway::SMALL_MESSAGE_BYTES;
 use crate::Gateway;
 use crate::error::{Code, Error, Result};
 use crate::proto::{self, RangeRequest, RangeResponse, SortOrder, SortTarget};
@@ -162,7 +163,7 @@ impl View<'_> {
             }
             if kvs.len() > wanted.saturating_mul(if next.is_some() { 2 } else { 1 }) {
                 kvs.select_nth_unstable_by(wanted, |a, b| selection.compare(a, b));
-                self.memory.release(kvs.drain(wanted..).map(|entry| memory_of(&entry)).sum());
+                drop(self.memory.split(kvs.drain(wanted..).map(|entry| memory_of(&entry)).sum()));
             }
         }
         kvs.sort_unstable_by(|a, b| request.compare(a, b));
@@ -182,13 +183,13 @@ impl View<'_> {
     }
 
     pub(super) fn hold(&mut self, bytes: usize) -> Result<()> {
-        let bytes_max = RANGE_BYTES_MAX.min(self.memory.max() / 4 * 3);
+        let bytes_max = RANGE_BYTES_MAX.min(self.gateway.memory.max() / 4 * 3);
         if self.memory.amount() + bytes > bytes_max {
             let limit =
                 if bytes_max < RANGE_BYTES_MAX { "memory_bytes_max" } else { "RANGE_BYTES_MAX" };
             let detail = format!("the response exceeds {bytes_max} bytes ({limit}); set a limit");
             return Err(Error::new(Code::ResourceExhausted, detail));
         }
-        self.memory.add(bytes)
+        Ok(self.memory.try_grow(bytes, SMALL_MESSAGE_BYTES)?)
     }
 }

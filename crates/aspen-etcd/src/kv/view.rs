@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::memory::Permit;
 use aspen_core::etcd::{Condition, Keys};
 use aspen_core::{Key, KeyValue, Revision, Value, runtime};
 use futures_util::future::BoxFuture;
 
 use super::Pages;
 use super::compile::{self, Operation};
-use crate::budget::Charge;
 use crate::error::{Error, Result};
 use crate::proto::{
     self, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest,
@@ -26,12 +26,12 @@ pub(crate) struct View<'a> {
     pub(super) written: BTreeMap<Key, Option<KeyValue>>,
     has_changed: bool,
     /// The memory of the results so far.
-    pub(super) memory: Charge,
+    pub(super) memory: Permit,
 }
 
 impl<'a> View<'a> {
     pub(crate) fn new(gateway: &'a Gateway, state: ReplicaState) -> Self {
-        let memory = gateway.memory.open();
+        let memory = gateway.memory.empty_permit();
         Self { gateway, state, written: BTreeMap::new(), has_changed: false, memory }
     }
 

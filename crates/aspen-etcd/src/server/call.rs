@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
+use aspen_core::memory::Permit;
 use aspen_core::runtime;
 use bytes::Bytes;
 use futures_util::future::FutureExt;
@@ -21,7 +22,6 @@ use super::shutdown::Shutdown;
 use super::{Outbox, Peer, Server};
 use crate::Messages;
 use crate::auth::Principal;
-use crate::budget::Charge;
 use crate::error::{Code, Error, Result, require};
 use crate::gateway::SMALL_MESSAGE_BYTES;
 
@@ -45,10 +45,10 @@ pub(super) struct Call {
     requires_leader: bool,
     timer: CallTimer,
     /// The memory of the request, which is in use until the call ends.
-    memory: Arc<Mutex<Charge>>,
+    memory: Arc<Mutex<Permit>>,
     outbox: Arc<Outbox>,
     shutdown: Shutdown,
-    _slot: Charge,
+    _slot: Permit,
 }
 
 impl Call {
@@ -62,11 +62,11 @@ impl Call {
         let slots = if method.is_lasting() { &server.streams } else { &server.unary_calls };
         let _slot =
             require(method.is_urgent() || !peer.outbox.is_blocked(), Error::TOO_MANY_REQUESTS)
-                .and_then(|()| slots.charge(1))
+                .and_then(|()| Ok(slots.try_take(1)?))
                 .inspect_err(|error| timer.end_with(Some(error)))?;
         let is_set = |name| headers.get(name).is_some_and(|value| value == "true");
         let requires_leader = is_set("hasleader") || is_set("grpc-metadata-hasleader");
-        let memory = Arc::new(Mutex::new(server.gateway.memory.open()));
+        let memory = Arc::new(Mutex::new(server.gateway.memory.empty_permit()));
         let token = TOKEN_HEADERS.into_iter().find_map(|name| headers.get(name));
         let token = token
             .map(|it| it.to_str().unwrap_or_default().trim_start_matches("Bearer ").to_owned());
@@ -117,9 +117,12 @@ impl Call {
         parts: impl Stream<Item = Result<Bytes>> + Send + 'static,
     ) -> Messages<Bytes> {
         let memory = self.memory.clone();
-        parts
-            .map(move |part| part.and_then(|part| memory.lock().add(part.len()).map(|()| part)))
-            .boxed()
+        let counted = parts.map(move |part| {
+            let part = part?;
+            memory.lock().try_grow(part.len(), SMALL_MESSAGE_BYTES)?;
+            Ok(part)
+        });
+        counted.boxed()
     }
 
     pub(super) async fn run(

@@ -96,7 +96,7 @@ impl Server {
                     continue;
                 }
             };
-            let Ok(slot) = self.connections.charge(1) else {
+            let Ok(slot) = self.connections.try_take(1) else {
                 self.log_closed(client, &format!("{ETCD_CONNECTIONS_MAX} connections are open"));
                 continue;
             };

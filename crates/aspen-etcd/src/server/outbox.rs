@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use aspen_core::memory::{Budget, Permit};
 use aspen_core::runtime::{self, Instant};
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 
-use crate::budget::{Budget, Charge, STALL_INTERVAL};
+use crate::gateway::{SMALL_MESSAGE_BYTES, STALL_INTERVAL};
 
 /// The approximate memory that HTTP/2 needs to queue a chunk.
 const CHUNK_OVERHEAD_BYTES: usize = 1024;
@@ -62,7 +63,7 @@ pub(super) struct Outbox {
 struct Sample {
     backlog: u64,
     sent_total: u64,
-    overruns: usize,
+    refusals: usize,
 }
 
 impl Outbox {
@@ -72,16 +73,18 @@ impl Outbox {
 
     /// Counts a chunk against the memory limit until it is dropped.
     pub(super) fn meter(self: &Arc<Self>, data: Bytes) -> Unsent {
-        let mut memory = self.memory.open();
-        // It exists already, so only further work can be refused.
-        let _ = memory.add(data.len() + CHUNK_OVERHEAD_BYTES);
-        self.queued_total.fetch_add(memory.amount() as u64, Relaxed);
+        let (mut memory, bytes) = (self.memory.empty_permit(), data.len() + CHUNK_OVERHEAD_BYTES);
+        if memory.try_grow(bytes, SMALL_MESSAGE_BYTES).is_err() {
+            // It exists already, so only further work can be refused.
+            memory = self.memory.overdraw(bytes);
+        }
+        self.queued_total.fetch_add(bytes as u64, Relaxed);
         Unsent { data, _memory: memory, outbox: self.clone() }
     }
 
     /// Returns whether the client must read before it gets more responses.
     pub(super) fn is_blocked(&self) -> bool {
-        self.memory.is_exceeded() && self.sample().backlog > EXEMPT_BYTES
+        self.is_memory_exceeded() && self.sample().backlog > EXEMPT_BYTES
     }
 
     pub(super) async fn unblocked(&self) {
@@ -101,25 +104,33 @@ impl Outbox {
         }
     }
 
+    fn is_memory_exceeded(&self) -> bool {
+        self.memory.used() > self.memory.max()
+    }
+
+    fn is_memory_half_used(&self) -> bool {
+        self.memory.used() > self.memory.max() / 2
+    }
+
     fn sample(&self) -> Sample {
         let sent_total = self.sent_total.load(Relaxed);
         let backlog = self.queued_total.load(Relaxed).saturating_sub(sent_total);
-        Sample { backlog, sent_total, overruns: self.memory.overruns() }
+        Sample { backlog, sent_total, refusals: self.memory.refusals() }
     }
 
     fn has_stalled_since(&self, earlier: Sample) -> bool {
         let now = self.sample();
-        let is_short = self.memory.is_half_used()
-            && (now.overruns != earlier.overruns || self.probation.contains(self.address));
+        let is_short = self.is_memory_half_used()
+            && (now.refusals != earlier.refusals || self.probation.contains(self.address));
         now.sent_total - earlier.sent_total < earlier.backlog / DRAIN_INTERVALS_MAX
-            && (is_short || self.memory.is_exceeded())
+            && (is_short || self.is_memory_exceeded())
     }
 }
 
 /// A chunk of a response, which records its progress as it is written to the socket.
 pub(super) struct Unsent {
     data: Bytes,
-    _memory: Charge,
+    _memory: Permit,
     outbox: Arc<Outbox>,
 }
 
@@ -140,7 +151,7 @@ impl Buf for Unsent {
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        if !self.data.is_empty() && self.outbox.memory.is_half_used() {
+        if !self.data.is_empty() && self.outbox.is_memory_half_used() {
             self.outbox.probation.add(self.outbox.address);
         }
         self.outbox.sent_total.fetch_add((self.data.len() + CHUNK_OVERHEAD_BYTES) as u64, Relaxed);
@@ -159,7 +170,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn reconnecting_does_not_renew_the_time_to_read() {
-        let (memory, probation) = (Budget::new(MIB, 0), Arc::<Probation>::default());
+        let (memory, probation) = (Budget::new(MIB), Arc::<Probation>::default());
         let is_closed = async |host: u8, bytes: usize| {
             let outbox = Outbox::new(memory.clone(), probation.clone(), [127, 0, 0, host].into());
             let _unread = outbox.meter(vec![0; bytes].into());
@@ -175,7 +186,7 @@ mod tests {
 
     #[test]
     fn small_unread_responses_block_only_their_own_connection() {
-        let memory = Budget::new(MIB, 0);
+        let memory = Budget::new(MIB);
         let [stalled, reading] = [memory.clone(), memory].map(outbox);
         let respond = |_| (!stalled.is_blocked()).then(|| stalled.meter("x".into()));
         let mut unread: Vec<_> = (0..2_000).map_while(respond).collect();
@@ -188,17 +199,17 @@ mod tests {
 
     #[test]
     fn a_connection_stalls_only_if_it_does_not_read_while_memory_is_short() {
-        let memory = Budget::new(MIB, 0);
+        let memory = Budget::new(MIB);
         let outbox = outbox(memory.clone());
         let (idle, mut response) = (outbox.sample(), outbox.meter(vec![0; 100_000].into()));
-        let (sample, others) = (outbox.sample(), memory.charge(MIB / 2).unwrap());
+        let (sample, others) = (outbox.sample(), memory.try_take(MIB / 2).unwrap());
         assert!(!outbox.has_stalled_since(sample), "nobody was refused");
-        memory.charge(MIB).unwrap_err();
+        memory.try_take(MIB).unwrap_err();
         response.advance(100);
         assert!(outbox.has_stalled_since(sample) && !outbox.has_stalled_since(idle));
         drop(others);
         assert!(!outbox.has_stalled_since(sample), "memory is free again");
-        let _others = memory.charge(MIB / 2).unwrap();
+        let _others = memory.try_take(MIB / 2).unwrap();
         response.advance(2_000);
         assert!(!outbox.has_stalled_since(sample), "it is reading");
         drop(response);

@@ -23,7 +23,7 @@ const QUEUED_CHUNKS: usize = 16;
 
 impl Gateway {
     pub(super) async fn snapshot(self: Arc<Self>, _: Empty) -> Result<Messages<SnapshotResponse>> {
-        let slot = self.snapshots.charge(1)?;
+        let slot = self.snapshots.try_take(1)?;
         let snapshot = self.prepare_snapshot().await?;
         let (header, mut unsent) = (self.header(snapshot.revision()), snapshot.len_bytes());
         let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);

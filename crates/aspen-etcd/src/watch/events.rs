@@ -5,6 +5,7 @@ use prost::Message;
 
 use super::Watch;
 use super::change_pages::ChangePages;
+use crate::gateway::SMALL_MESSAGE_BYTES;
 use crate::Gateway;
 use crate::error::{Error, Result, require};
 use crate::proto::{Event, EventType, KeyValue, signed};
@@ -40,7 +41,7 @@ impl Watch {
         bytes_max: usize,
     ) -> Result<Option<(Vec<Event>, Revision)>> {
         let mut pages = ChangePages::new(&self.range, span);
-        let (mut events, mut memory, mut last) = (Vec::new(), gateway.memory.open(), span.0);
+        let (mut events, mut memory, mut last) = (Vec::new(), gateway.memory.empty_permit(), span.0);
         while let Some(mut changes) = pages.next(&*gateway.backend).await? {
             changes.retain(|change| if change.is_delete() { self.deletes } else { self.puts });
             for chunk in changes.chunks_mut(LOOKUPS_MAX) {
@@ -54,7 +55,7 @@ impl Watch {
                     if memory.amount() > bytes_max {
                         return Ok(None);
                     }
-                    memory.add(size_of::<Event>() + change.len_bytes())?;
+                    memory.try_grow(size_of::<Event>() + change.len_bytes(), SMALL_MESSAGE_BYTES)?;
                     last = change.revision();
                     events.push(event(change.clone()));
                 }

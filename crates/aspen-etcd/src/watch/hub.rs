@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::memory::{Budget, Permit};
 use aspen_core::{KeyRange, RangeIndex, ReadError, Revision, WatchEvent, WatchPosition, runtime};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::change_pages::ChangePages;
 use crate::Backend;
-use crate::budget::{Budget, Charge};
 use crate::error::Result;
 
 /// The memory of all watches of a gateway: about 200,000 with short keys.
@@ -76,7 +76,7 @@ pub(crate) struct Hub {
 
 impl Default for Hub {
     fn default() -> Self {
-        let memory = Budget::new(WATCHES_BYTES_MAX, 0);
+        let memory = Budget::new(WATCHES_BYTES_MAX);
         Self { index: Arc::default(), advanced: Notify::new(), memory }
     }
 }
@@ -86,7 +86,7 @@ pub(super) struct Registration {
     index: Arc<Mutex<Index>>,
     range: KeyRange,
     token: u64,
-    _memory: Charge,
+    _memory: Permit,
 }
 
 impl Hub {
@@ -97,7 +97,7 @@ impl Hub {
         range: KeyRange,
         start: Revision,
     ) -> Result<Registration> {
-        let _memory = self.memory.charge(WATCH_BYTES + range.len_bytes())?;
+        let _memory = self.memory.try_take(WATCH_BYTES + range.len_bytes())?;
         let mut index = self.index.lock();
         let deferred = if index.is_inside_revision { index.through.next() } else { Revision::ZERO };
         let watcher = Watcher { id, start, inbox: inbox.clone(), deferred: deferred.into() };

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::memory::Permit;
 use aspen_core::{
     KeyRange, Position, Projection, ReadError, Revision, ScanRequest, Watch, WatchError,
     WatchRequest, WatchStream, WatchUpdate, runtime,
@@ -18,7 +19,6 @@ use serde_json::Value as Json;
 use crate::Server;
 use crate::call::Call;
 use crate::clients::Caller;
-use crate::limits::Permit;
 use crate::problem::{Code, Problem, Result};
 use crate::reply::Reply;
 

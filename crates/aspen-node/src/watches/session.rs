@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use aspen_core::memory::RequestMemory;
+use aspen_core::memory::{OutOfMemory, RequestMemory};
 use aspen_core::runtime::{self, Elapsed, Instant};
 use aspen_core::{
     InvalidRequest, Revision, WATCH_SESSION_WATCHES_MAX, WATCH_WAIT_MS_MAX, WatchAdd, WatchError,
@@ -258,8 +258,8 @@ async fn run_round(
     let Some(memory) = RequestMemory::current() else {
         return round::run(group, state, reply).await;
     };
-    let turn = memory.account().watch_rounds.reserve_soon(2 * REPLY_BYTES).await;
-    let _turn = turn.map_err(aspen_core::ReadError::from)?;
+    let turn = memory.account().watch_rounds.take_soon(2 * REPLY_BYTES).await;
+    let _turn = turn.map_err(|_| aspen_core::ReadError::from(OutOfMemory))?;
     round::run(group, state, reply).await?;
     memory.cover(reply.bytes()).await;
     Ok(())
