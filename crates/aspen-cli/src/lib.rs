@@ -77,12 +77,12 @@ fn run(cli: Cli) -> Result<(), CliError> {
 }
 
 /// iroh's relay transport logs an error when the runtime shuts down, and no other.
-const LOG_DEFAULT: &str = "error,aspen_backup=warn,aspen_s3=warn,\
+const LOG_DEFAULT: &str = "error,aspen_backup=warn,aspen_s3=warn,aspen_listener=warn,\
     aspen_core::trace::slow_query=warn,\
     iroh::socket::transports::relay=off,iroh::socket::transports::relay::actor=error";
 
 /// Logs go to standard error, at the level of `ASPEN_LOG` (by default `error`, and the
-/// warnings of backups and slow queries).
+/// warnings of backups, servers and slow queries).
 fn init_tracing() {
     let filter = tracing_subscriber::EnvFilter::try_from_env("ASPEN_LOG")
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(LOG_DEFAULT));

@@ -11,16 +11,14 @@ mod json;
 mod methods;
 mod metrics;
 mod outbox;
-mod shutdown;
 mod snapshot;
-mod tls;
 
 use std::sync::Arc;
 
 use aspen_core::memory::Budget;
-use aspen_core::runtime::watch;
-use aspen_core::trace::LogLimit;
 use aspen_core::web_page;
+use aspen_listener::Acceptor;
+pub use aspen_listener::Tls;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -34,7 +32,6 @@ pub use authority::AuthorityFilter;
 pub use connection::bind;
 pub use metrics::{CallMetrics, MethodMetrics};
 use outbox::{Outbox, Probation, Unsent};
-pub use tls::{Expiry, Tls};
 
 type Request = hyper::Request<Incoming>;
 type Response = hyper::Response<Body>;
@@ -62,34 +59,31 @@ pub struct Server {
     gateway: Arc<Gateway>,
     metrics: Arc<CallMetrics>,
     metrics_page: MetricsPage,
-    connections: Budget,
+    acceptor: Acceptor,
     unary_calls: Budget,
     streams: Budget,
     probation: Arc<Probation>,
-    /// Every connection and call has a receiver.
-    is_stopping: watch::Sender<bool>,
-    tls_failures: LogLimit,
-    disconnections: LogLimit,
 }
 
 impl Server {
     /// Creates a server that counts its calls in `metrics`.
     pub fn new(gateway: Arc<Gateway>, metrics: Arc<CallMetrics>, page: MetricsPage) -> Arc<Self> {
-        let [connections, unary_calls, streams] =
-            [ETCD_CONNECTIONS_MAX, UNARY_CALLS_MAX, ETCD_STREAMS_MAX]
-                .map(Budget::new);
         Arc::new(Self {
             gateway,
             metrics,
             metrics_page: page,
-            connections,
-            unary_calls,
-            streams,
+            acceptor: Acceptor::new("the etcd gateway", ETCD_CONNECTIONS_MAX),
+            unary_calls: Budget::new(UNARY_CALLS_MAX),
+            streams: Budget::new(ETCD_STREAMS_MAX),
             probation: Arc::default(),
-            is_stopping: watch::Sender::new(false),
-            tls_failures: LogLimit::default(),
-            disconnections: LogLimit::default(),
         })
+    }
+
+    /// Closes the listeners, tells clients to go elsewhere and ends their endless streams. Returns
+    /// when all calls have finished. A client can delay that, so the caller must limit the wait.
+    pub async fn drain(&self) {
+        self.acceptor.drain().await;
+        self.gateway.candidacies.closed().await;
     }
 
     async fn respond(self: Arc<Self>, peer: Peer, request: Request) -> MeteredResponse {

@@ -11,7 +11,6 @@
 mod body;
 mod call;
 mod clients;
-mod connections;
 mod console;
 mod dispatch;
 mod idempotency;
@@ -26,8 +25,7 @@ mod reply;
 mod routes;
 mod server;
 mod snapshot;
-mod tls;
 mod transaction;
 
+pub use aspen_listener::Tls;
 pub use server::{Diagnostics, Report, Server};
-pub use tls::Tls;

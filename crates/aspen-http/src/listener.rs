@@ -1,26 +1,27 @@
-//! Accepts connections, and drains them at a shutdown.
+//! Serves connections, and drains them at a shutdown.
 
 use std::io;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use aspen_core::runtime;
+use aspen_listener::{Busy, Connection, Shutdown, Stream};
 use axum::Router;
+use axum::body::{Body, HttpBody};
+use bytes::Bytes;
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use hyper::Request;
-use hyper::body::Incoming;
+use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::connections::{BusyBody, Connection, Connections};
-use crate::limits::HTTP_CONNECTIONS_MAX;
 use crate::{Server, Tls, dispatch};
 
 /// The time until the next request's headers are complete. Load balancers and connection pools
@@ -38,12 +39,12 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(45);
 
 const LINGER: Duration = Duration::from_secs(1);
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Either kind of stream, so that hyper's connection is compiled once.
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
+/// A response body whose connection is busy until it ends.
+struct BusyBody {
+    body: Body,
+    _busy: Busy,
+}
 
 pub(crate) async fn serve(
     server: Arc<Server>,
@@ -51,103 +52,78 @@ pub(crate) async fn serve(
     tls: Option<Tls>,
     stop: BoxFuture<'_, ()>,
 ) {
-    let connections = Connections::new(HTTP_CONNECTIONS_MAX);
+    let (router, tls) = (dispatch::router(&server), tls.map(Arc::new));
+    let accepting = server.acceptor.serve(listener, |socket, _, slot| {
+        serve_connection(socket, slot, tls.clone(), router.clone(), server.acceptor.shutdown())
+    });
+    tokio::select! {
+        () = accepting => {}
+        () = drain_after(stop, &server) => {}
+    }
+    server.clients.close().await;
+}
+
+async fn drain_after(stop: BoxFuture<'_, ()>, server: &Arc<Server>) {
     tokio::select! {
         () = stop => {}
-        () = accept(&server, &connections, listener, tls) => {}
         () = server.clients.maintain() => {}
     }
-    server.stopping.send_replace(true);
     let drained = async {
-        connections.limit.idle().await;
+        server.acceptor.drain().await;
         server.limits.requests.budget.idle().await;
     };
     if runtime::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
         tracing::error!("stopping with unfinished requests");
     }
-    server.clients.close().await;
-}
-
-async fn accept(
-    server: &Arc<Server>,
-    connections: &Arc<Connections>,
-    listener: TcpListener,
-    tls: Option<Tls>,
-) {
-    let router = dispatch::router(server);
-    loop {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::error!(%error, "cannot accept a connection");
-                // The process may be out of file descriptors.
-                connections.evict();
-                runtime::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        let Some(slot) = connections.admit().await else { continue };
-        let (server, router, tls) = (server.clone(), router.clone(), tls.clone());
-        runtime::spawn(async move {
-            let serving = async {
-                if let Ok(socket) = open(stream, tls).await {
-                    serve_connection(&server, router, slot.clone(), socket).await;
-                }
-            };
-            tokio::select! {
-                biased;
-                () = slot.expired() => {}
-                () = serving => {}
-            }
-        });
-    }
-}
-
-async fn open(stream: TcpStream, tls: Option<Tls>) -> io::Result<Box<dyn Socket>> {
-    let options = SockRef::from(&stream);
-    options.set_tcp_nodelay(true)?;
-    #[cfg(target_os = "linux")]
-    options.set_tcp_user_timeout(Some(SEND_TIMEOUT))?;
-    Ok(match tls {
-        Some(Tls(acceptor)) => Box::new(acceptor.accept(stream).await?),
-        None => Box::new(stream),
-    })
 }
 
 async fn serve_connection(
-    server: &Server,
-    router: Router,
+    socket: TcpStream,
     slot: Arc<Connection>,
-    mut socket: Box<dyn Socket>,
-) {
+    tls: Option<Arc<Tls>>,
+    router: Router,
+    shutdown: Shutdown,
+) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(SEND_TIMEOUT))?;
+    let (mut socket, _) = aspen_listener::open(socket, tls.as_deref(), &[]).await?;
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(IDLE_CONNECTION_TIMEOUT);
     // Without `writev`, hyper copies a response and releases its share of the memory limit early.
     builder.max_buf_size(HTTP_HEAD_BYTES_MAX).writev(true);
-    let served = {
-        let router = TowerToHyperService::new(router);
-        let service = service_fn(move |request: Request<Incoming>| {
-            let _busy = slot.begin_request();
-            router.call(request).map_ok(|response| response.map(|body| BusyBody { body, _busy }))
-        });
-        let mut connection = pin!(builder.serve_connection(TokioIo::new(&mut socket), service));
-        tokio::select! {
-            biased;
-            served = connection.as_mut() => served,
-            () = server.stopped() => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
-            }
-        }
-    };
-    match served {
-        // Closing with unread input resets the connection, and the peer may lose its refusal.
-        Ok(()) => drop(runtime::timeout(LINGER, discard_input(socket)).await),
-        Err(error) => tracing::debug!(%error, "a connection failed"),
-    }
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(move |request: Request<Incoming>| {
+        let _busy = slot.begin_request();
+        router.call(request).map_ok(|response| response.map(|body| BusyBody { body, _busy }))
+    });
+    let connection = builder.serve_connection(TokioIo::new(&mut socket), service);
+    shutdown.run(connection, http1::Connection::graceful_shutdown).await.map_err(io::Error::other)?;
+    // Closing with unread input resets the connection, and the peer may lose its refusal.
+    let _ = runtime::timeout(LINGER, discard_input(socket)).await;
+    Ok(())
 }
 
-async fn discard_input(mut socket: Box<dyn Socket>) {
+async fn discard_input(mut socket: Box<dyn Stream>) {
     let mut buffer = vec![0; 16 * 1024];
     while let Ok(1..) = socket.read(&mut buffer).await {}
+}
+
+impl HttpBody for BusyBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
 }

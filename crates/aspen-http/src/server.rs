@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use aspen_client::{Client, ClientOptions, Ticket};
 use aspen_core::ControlError;
-use aspen_core::runtime::watch;
 use aspen_layers::Namespace;
+use aspen_listener::Acceptor;
 use futures_util::future::BoxFuture;
 use serde_json::Value as Json;
 use tokio::net::TcpListener;
 
 use crate::clients::Clients;
 use crate::console::Console;
-use crate::limits::Limits;
+use crate::limits::{HTTP_CONNECTIONS_MAX, Limits};
 use crate::{Tls, listener};
 
 /// A description of the cluster.
@@ -35,7 +35,7 @@ pub struct Server {
     pub(crate) namespace: Namespace,
     pub(crate) console: Option<Console>,
     pub(crate) limits: Limits,
-    pub(crate) stopping: watch::Sender<bool>,
+    pub(crate) acceptor: Acceptor,
 }
 
 impl Server {
@@ -47,9 +47,10 @@ impl Server {
         namespace: Namespace,
         diagnostics: Box<dyn Diagnostics>,
     ) -> Self {
-        let (limits, stopping) = (Limits::of_server(), watch::Sender::new(false));
+        let limits = Limits::of_server();
+        let acceptor = Acceptor::new("the HTTP server", HTTP_CONNECTIONS_MAX);
         let clients = Clients::new(ticket, options, limits.clone());
-        Self { clients, diagnostics, namespace, console: None, limits, stopping }
+        Self { clients, diagnostics, namespace, console: None, limits, acceptor }
     }
 
     /// Serves the API until `stop` completes and the running requests have finished. Each request
@@ -79,6 +80,6 @@ impl Server {
     }
 
     pub(crate) async fn stopped(&self) {
-        let _ = self.stopping.subscribe().wait_for(|is_stopping| *is_stopping).await;
+        self.acceptor.shutdown().begun().await;
     }
 }

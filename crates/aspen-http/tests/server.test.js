@@ -118,7 +118,7 @@ test("TLS", async () => {
   assert.equal(JSON.parse((await run("curl", args, cluster.options())).stdout).rights, "admin");
   await assert.rejects(
     cluster.aspen("serve --listen 127.0.0.1:0 --tls-cert key --tls-key cert"),
-    /expected a certificate/,
+    /key: no certificate in PEM format/,
   );
 });
 

@@ -19,7 +19,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ("aspen-sql", &["aspen-core"]),
     ("aspen-storage", &["aspen-core", "aspen-sql"]),
     ("aspen-raft", &["aspen-core", "aspen-storage"]),
-    ("aspen-etcd", &["aspen-core"]),
+    ("aspen-listener", &["aspen-core"]),
+    ("aspen-etcd", &["aspen-core", "aspen-listener"]),
     ("aspen-net", &["aspen-core"]),
     ("aspen-client", &["aspen-core", "aspen-sharding", "aspen-txn", "aspen-net"]),
     (
@@ -34,6 +35,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "aspen-raft",
             "aspen-net",
             "aspen-client",
+            "aspen-listener",
             "aspen-etcd",
             "aspen-s3",
         ],
@@ -52,7 +54,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "aspen-s3",
         ],
     ),
-    ("aspen-http", &["aspen-core", "aspen-client", "aspen-layers", "aspen-text"]),
+    ("aspen-http", &["aspen-core", "aspen-client", "aspen-layers", "aspen-listener", "aspen-text"]),
     ("aspen-python", &["aspen-db"]),
     // The command line speaks to a cluster as any user does; the vocabulary is everyone's.
     (

@@ -5,7 +5,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use aspen_client::{Client, ClientOptions, ConnectError, Ticket};
 use aspen_http::{Diagnostics, Report, Server, Tls};
-use aspen_import::text_from;
 use aspen_layers::Namespace;
 use futures_util::future::BoxFuture;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -20,14 +19,12 @@ use crate::cluster_sample::ClusterSample;
 use crate::exit::CliError;
 use crate::outage::OutageProbe;
 
-const PEM_FILE_BYTES_MAX: usize = 1024 * 1024;
-
 pub(super) async fn api(
     global: &GlobalArgs,
     namespace: &Namespace,
     args: ServeArgs,
 ) -> Result<(), CliError> {
-    let tls = tls(&args)?;
+    let tls = tls(&args).await?;
     let (server, (stop, abort)) = (server(global, namespace)?, (signals(1)?, signals(2)?));
     let listener = listen(args.listen).await?;
     let address = listener.local_addr().map_err(CliError::io("cannot listen"))?;
@@ -64,12 +61,9 @@ fn server(global: &GlobalArgs, namespace: &Namespace) -> Result<Server, CliError
     Ok(Server::new(ticket, options.clone(), namespace.clone(), Box::new(Doctor(options))))
 }
 
-fn tls(args: &ServeArgs) -> Result<Option<Tls>, CliError> {
+async fn tls(args: &ServeArgs) -> Result<Option<Tls>, CliError> {
     if let (Some(chain), Some(key)) = (&args.tls_cert, &args.tls_key) {
-        let tls = Tls::from_pem(
-            &text_from(chain, PEM_FILE_BYTES_MAX)?,
-            &text_from(key, PEM_FILE_BYTES_MAX)?,
-        );
+        let tls = Tls::load(chain.clone(), key.clone(), None).await;
         return tls
             .map(Some)
             .map_err(|error| CliError::Invalid(format!("cannot use TLS: {error}")));
@@ -138,14 +132,14 @@ impl Diagnostics for Doctor {
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_loopback_is_served_in_plaintext_by_default() {
-        let is_allowed = |listen: &str, allow_plaintext| {
+    #[tokio::test]
+    async fn only_loopback_is_served_in_plaintext_by_default() {
+        let is_allowed = async |listen: &str, allow_plaintext| {
             let listen = listen.parse().unwrap();
-            tls(&ServeArgs { listen, tls_cert: None, tls_key: None, allow_plaintext }).is_ok()
+            tls(&ServeArgs { listen, tls_cert: None, tls_key: None, allow_plaintext }).await.is_ok()
         };
-        assert!(is_allowed("127.0.0.1:1", false) && is_allowed("[::1]:1", false));
-        assert!(!is_allowed("0.0.0.0:1", false) && !is_allowed("[::]:1", false));
-        assert!(is_allowed("0.0.0.0:1", true));
+        assert!(is_allowed("127.0.0.1:1", false).await && is_allowed("[::1]:1", false).await);
+        assert!(!is_allowed("0.0.0.0:1", false).await && !is_allowed("[::]:1", false).await);
+        assert!(is_allowed("0.0.0.0:1", true).await);
     }
 }

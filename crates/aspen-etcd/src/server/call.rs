@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use aspen_core::memory::Permit;
 use aspen_core::runtime;
+use aspen_listener::Shutdown;
 use bytes::Bytes;
 use futures_util::future::FutureExt;
 use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
@@ -18,7 +19,6 @@ use parking_lot::Mutex;
 use super::format::Format;
 use super::methods::{Handler, Method};
 use super::metrics::CallTimer;
-use super::shutdown::Shutdown;
 use super::{Outbox, Peer, Server};
 use crate::Messages;
 use crate::auth::Principal;
@@ -85,7 +85,7 @@ impl Call {
             timer,
             memory,
             outbox: peer.outbox,
-            shutdown: server.shutdown(),
+            shutdown: server.acceptor.shutdown(),
             _slot,
         })
     }

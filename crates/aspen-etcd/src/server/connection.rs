@@ -1,4 +1,4 @@
-//! Accepting connections, and choosing between HTTP/1.1 and HTTP/2.
+//! Serving a connection, with HTTP/1.1 or HTTP/2.
 
 use std::convert::Infallible;
 use std::io::{self, Cursor};
@@ -6,27 +6,24 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::runtime::{self, watch};
+use aspen_core::runtime;
+use aspen_listener::{Connection, Stream};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::authority::{Filtered, HTTP2_PREFACE};
-use super::shutdown::Shutdown;
-use super::{ETCD_CONNECTIONS_MAX, ETCD_STREAMS_MAX, Outbox, Peer, Server, Tls, UNARY_CALLS_MAX};
+use super::{ETCD_STREAMS_MAX, Outbox, Peer, Server, Tls, UNARY_CALLS_MAX};
 
 /// All clients of a stopped member arrive at once. The kernel may lower this.
 const LISTEN_BACKLOG: u32 = 4_096;
 
 /// As in etcd. Keeps NATs from forgetting an idle watch over HTTP/1.1, and finds lost clients.
 const TCP_KEEP_ALIVE: Duration = Duration::from_secs(30);
-
-/// How long a client may take for TLS and for its first bytes.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long an HTTP/1.1 connection may wait for the head of its next request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
@@ -44,13 +41,6 @@ const CONNECTION_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
 /// Bounds the refusals that a client leaves unread. It is above the server's limits, because calls
 /// beyond those should fail instead of waiting.
 const HTTP2_STREAMS_MAX: u32 = 2 * (UNARY_CALLS_MAX + ETCD_STREAMS_MAX) as u32;
-
-/// Without free file descriptors, the next accept would fail at once.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 #[derive(Clone)]
 struct Spawner;
@@ -81,77 +71,39 @@ impl Server {
         tls: Option<Arc<Tls>>,
         is_exposed: bool,
     ) {
-        let (running, shutdown) = (watch::Sender::new(()), self.shutdown());
-        loop {
-            let accepted = tokio::select! {
-                biased;
-                () = shutdown.begun() => break,
-                accepted = listener.accept() => accepted,
-            };
-            let (socket, client) = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "the etcd gateway cannot accept a connection");
-                    runtime::sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
-            };
-            let Ok(slot) = self.connections.try_take(1) else {
-                self.log_closed(client, &format!("{ETCD_CONNECTIONS_MAX} connections are open"));
-                continue;
-            };
+        let serve = |socket, client: SocketAddr, slot| {
             let (server, memory) = (self.clone(), self.gateway.memory.clone());
             let outbox = Outbox::new(memory, self.probation.clone(), client.ip());
             let peer = Peer { common_name: None, is_exposed, outbox: outbox.clone() };
-            let serving =
-                self.clone().serve_connection(socket, client, tls.clone(), peer, shutdown.clone());
-            let mut stopped = running.subscribe();
-            runtime::spawn(async move {
+            let serving = self.clone().serve_connection(socket, slot, tls.clone(), peer);
+            async move {
                 tokio::select! {
                     biased;
-                    ended = serving => tracing::debug!(%client, ?ended, "etcd client left"),
-                    () = outbox.stalled() => {
-                        server.log_closed(client, "memory is short, and the client is not reading");
-                    }
-                    _ = stopped.changed() => {}
+                    ended = serving => return ended,
+                    () = outbox.stalled() => {}
                 }
-                drop(slot);
-            });
-        }
-        drop((listener, shutdown));
-        // Returning would cut the connections that are draining.
-        std::future::pending().await
-    }
-
-    fn log_closed(&self, client: SocketAddr, reason: &str) {
-        if let Some(suppressed) = self.disconnections.admit() {
-            tracing::warn!(%client, reason, suppressed, "the etcd gateway closed a connection");
-        }
+                server.acceptor.log_closed(client, "memory is short, and the client is not reading");
+                Ok(())
+            }
+        };
+        self.acceptor.serve(listener, serve).await;
     }
 
     async fn serve_connection(
         self: Arc<Self>,
         socket: TcpStream,
-        client: SocketAddr,
+        slot: Arc<Connection>,
         tls: Option<Arc<Tls>>,
         peer: Peer,
-        shutdown: Shutdown,
     ) -> io::Result<()> {
-        let opened = tokio::select! {
+        let shutdown = self.acceptor.shutdown();
+        let (stream, first_bytes, common_name) = tokio::select! {
             biased;
-            opened = runtime::timeout(HANDSHAKE_TIMEOUT, handshake(socket, tls)) => opened,
+            opened = handshake(socket, tls) => opened?,
             () = shutdown.grace_ended() => return Ok(()),
         };
-        if let Ok(Err(error)) = &opened
-            && error.kind() == io::ErrorKind::InvalidData
-            && let Some(suppressed) = self.tls_failures.admit()
-        {
-            tracing::warn!(
-                %client, %error, suppressed, supported = super::tls::SUPPORTED,
-                "an etcd client's TLS handshake failed"
-            );
-        }
-        let (stream, first_bytes, common_name) = opened.map_err(io::Error::other)??;
+        // Clients keep one connection for all their calls, so it never counts as idle.
+        let _busy = slot.begin_request();
         let peer = Peer { common_name, ..peer };
         let is_http2 = first_bytes.starts_with(HTTP2_PREFACE);
         let (reader, writer) = tokio::io::split(stream);
@@ -207,16 +159,9 @@ async fn handshake(
     socket: TcpStream,
     tls: Option<Arc<Tls>>,
 ) -> io::Result<(Box<dyn Stream>, Vec<u8>, Option<Arc<str>>)> {
-    socket.set_nodelay(true)?;
     let keep_alive = TcpKeepalive::new().with_time(TCP_KEEP_ALIVE).with_interval(TCP_KEEP_ALIVE);
     SockRef::from(&socket).set_tcp_keepalive(&keep_alive)?;
-    let (user, mut stream): (_, Box<dyn Stream>) = match tls {
-        Some(tls) => {
-            let stream = tls.acceptor().await.accept(socket).await?;
-            (tls.user(stream.get_ref().1.peer_certificates()), Box::new(stream))
-        }
-        None => (None, Box::new(socket)),
-    };
+    let (mut stream, user) = aspen_listener::open(socket, tls.as_deref(), &["h2", "http/1.1"]).await?;
     let mut first_bytes = Vec::new();
     while first_bytes.len() < HTTP2_PREFACE.len() && HTTP2_PREFACE.starts_with(&first_bytes) {
         if stream.read_buf(&mut first_bytes).await? == 0 {

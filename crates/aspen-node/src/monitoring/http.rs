@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{runtime, web_page};
+use aspen_listener::{Acceptor, Connection};
 use futures_util::future::{BoxFuture, FutureExt};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -15,7 +16,6 @@ use hyper::{Method, Request, header};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 
 /// How many bytes a request's head may have; those of monitoring systems need a tenth of it.
 const REQUEST_HEAD_BYTES_MAX: usize = 8 * 1024;
@@ -30,10 +30,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How many connections are served at once; more are closed unanswered.
 const CONNECTIONS_MAX: usize = 64;
-
-/// How long to wait after a failed accept: without free file descriptors, the next one fails at
-/// once.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// An answer.
 #[derive(Debug)]
@@ -77,23 +73,15 @@ pub(crate) type Route = dyn Fn(String) -> BoxFuture<'static, Option<Response>> +
 
 /// Serves until the future is dropped.
 pub(crate) async fn serve(listener: TcpListener, route: Arc<Route>) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    loop {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::warn!(%error, "the operations listener failed to accept a connection");
-                runtime::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
-        let route = route.clone();
-        runtime::spawn(async move {
+    let serve = |stream, _, slot: Arc<Connection>| {
+        let (busy, route) = (slot.begin_request(), route.clone());
+        async move {
             serve_connection(stream, &*route, CLIENT_TIMEOUT).await;
-            drop(slot);
-        });
-    }
+            drop(busy);
+            Ok(())
+        }
+    };
+    Acceptor::new("the operations listener", CONNECTIONS_MAX).serve(listener, serve).await;
 }
 
 /// Reads one request and answers it. Errors of the client are answered and not logged.

@@ -102,11 +102,10 @@ async fn report_expiry(core: Arc<Core>, monitor: Arc<Monitor>, tls: Arc<Tls>) {
     loop {
         let expiry = tls.expiry().await;
         *monitor.etcd_certificate_expiry_s.lock() = Some(expiry.unix_time_s);
-        let known = std::mem::replace(
-            &mut *core.gateway.certificate_problem.lock(),
-            expiry.problem.clone(),
-        );
-        if let Some(problem) = expiry.problem.filter(|problem| Some(problem) != known.as_ref()) {
+        let problem = expiry.problem.map(|problem| format!("the etcd gateway's {problem}"));
+        let known =
+            std::mem::replace(&mut *core.gateway.certificate_problem.lock(), problem.clone());
+        if let Some(problem) = problem.filter(|problem| Some(problem) != known.as_ref()) {
             tracing::warn!("{problem}");
         }
         runtime::sleep(CERTIFICATE_CHECK_INTERVAL).await;

@@ -8,13 +8,15 @@ mod trust;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::trace::LogLimit;
 use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
+use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::NoClientAuth;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
@@ -31,14 +33,20 @@ const RELOAD_AFTER: Duration = Duration::from_secs(1);
 const EXPIRY_NOTICE: Duration = Duration::from_hours(14 * 24);
 
 /// What ring and webpki accept.
-pub(super) const SUPPORTED: &str = "X.509 version 3 without critical policies, with RSA of 2048 \
+const SUPPORTED: &str = "X.509 version 3 without critical policies, with RSA of 2048 \
     bits or more, Ed25519, or ECDSA on P-256 or P-384 with SHA-256 or SHA-384";
+
+/// A socket with or without TLS, so that the code above it is compiled once.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// The TLS settings of a listener.
 pub struct Tls {
     files: Arc<Files>,
     names_users: bool,
     loaded: Mutex<(Instant, Loaded)>,
+    failures: LogLimit,
 }
 
 /// When a listener's certificates stop working.
@@ -68,7 +76,33 @@ struct Identity {
 struct Loaded {
     identity: Identity,
     trust: Option<Arc<Trust>>,
-    acceptor: TlsAcceptor,
+    config: ServerConfig,
+}
+
+/// Runs the handshake, which offers `protocols`, if there is TLS. Returns the decrypted stream and
+/// the certified user.
+///
+/// # Errors
+/// If the handshake fails.
+pub async fn open(
+    socket: TcpStream,
+    tls: Option<&Tls>,
+    protocols: &[&str],
+) -> io::Result<(Box<dyn Stream>, Option<Arc<str>>)> {
+    socket.set_nodelay(true)?;
+    let Some(tls) = tls else { return Ok((Box::new(socket), None)) };
+    let (client, mut config) = (socket.peer_addr()?, tls.current().await.config);
+    config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+    let stream = TlsAcceptor::from(Arc::new(config)).accept(socket).await.inspect_err(|error| {
+        if error.kind() == io::ErrorKind::InvalidData
+            && let Some(suppressed) = tls.failures.admit()
+        {
+            let supported = SUPPORTED;
+            tracing::warn!(%client, %error, suppressed, supported, "a TLS handshake failed");
+        }
+    })?;
+    let user = tls.user(stream.get_ref().1.peer_certificates());
+    Ok((Box::new(stream), user))
 }
 
 impl Tls {
@@ -81,7 +115,8 @@ impl Tls {
         let files = Arc::new(Files { cert, key, client_ca, reload_failures: LogLimit::default() });
         let read = files.clone();
         let loaded = runtime::spawn_blocking(move || Loaded::new(read.identity()?, read.trust()?));
-        Ok(Self { files, names_users: false, loaded: Mutex::new((runtime::now(), loaded.await??)) })
+        let loaded = Mutex::new((runtime::now(), loaded.await??));
+        Ok(Self { files, names_users: false, loaded, failures: LogLimit::default() })
     }
 
     /// Sets whether the common name of a client's certificate is its user.
@@ -102,12 +137,8 @@ impl Tls {
         }
     }
 
-    pub(super) fn user(&self, chain: Option<&[CertificateDer<'_>]>) -> Option<Arc<str>> {
+    fn user(&self, chain: Option<&[CertificateDer<'_>]>) -> Option<Arc<str>> {
         Certificate::parse(chain.filter(|_| self.names_users)?.first()?)?.common_name.map(Arc::from)
-    }
-
-    pub(super) async fn acceptor(&self) -> TlsAcceptor {
-        self.current().await.acceptor
     }
 
     async fn current(&self) -> Loaded {
@@ -146,14 +177,13 @@ impl Files {
 
     fn log_kept(&self, error: &io::Error) {
         if let Some(suppressed) = self.reload_failures.admit() {
-            tracing::warn!(%error, suppressed, "the etcd gateway keeps its previous certificate");
+            tracing::warn!(%error, suppressed, "the previous certificate stays in use");
         }
     }
 
     fn identity(&self) -> io::Result<Identity> {
-        let key =
-            PrivateKeyDer::from_pem_file(&self.key).map_err(not_pem(&self.key, "private key"))?;
-        let chain = certificates(&self.cert)?;
+        let chain = read_pem::<CertificateDer<'_>>(&self.cert, "certificate")?;
+        let key = read_pem::<PrivateKeyDer<'_>>(&self.key, "unencrypted private key")?.remove(0);
         let own = chain.first().and_then(|own| Certificate::parse(own));
         let issuers: Vec<_> =
             chain.iter().skip(1).filter_map(|der| Certificate::parse(der)).collect();
@@ -174,7 +204,7 @@ impl Files {
 
     fn trust(&self) -> io::Result<Option<Arc<Trust>>> {
         let Some(path) = &self.client_ca else { return Ok(None) };
-        Ok(Some(Trust::new(certificates(path)?).map_err(unusable(path))?.into()))
+        Ok(Some(Trust::new(read_pem(path, "certificate")?).map_err(unusable(path))?.into()))
     }
 }
 
@@ -186,14 +216,13 @@ impl Loaded {
             None => Arc::new(NoClientAuth),
         };
         #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
-        let mut config =
+        let config =
             ServerConfig::builder_with_provider(crypto::ring::default_provider().into())
                 .with_safe_default_protocol_versions()
                 .map_err(io::Error::other)?
                 .with_client_cert_verifier(verifier)
                 .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone())));
-        config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
-        Ok(Self { identity, trust, acceptor: Arc::new(config).into() })
+        Ok(Self { identity, trust, config })
     }
 }
 
@@ -209,22 +238,17 @@ fn problem(path: &Path, Validity { from_s, until_s }: Validity) -> Option<String
         now_s if now_s + notice_s > until_s => ("expires at", until_s),
         _ => return None,
     };
-    let time = der::DateTime::from_unix_duration(Duration::from_secs(time_s)).ok()?;
-    Some(format!("the etcd gateway's certificate {} {event} {time}", path.display()))
+    let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time_s));
+    Some(format!("certificate {} {event} {time}", path.display()))
 }
 
-fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect)
-        .and_then(|all: Vec<_>| (!all.is_empty()).then_some(all).ok_or(pem::Error::NoItemsFound))
-        .map_err(not_pem(path, "certificate"))
-}
-
-fn not_pem(path: &Path, what: &str) -> impl FnOnce(pem::Error) -> io::Error {
-    move |error| match error {
-        pem::Error::Io(error) => unusable(path)(error),
-        pem::Error::NoItemsFound => unusable(path)(format!("no {what} in PEM format found")),
-        _ => unusable(path)(format!("the {what} is truncated or is not valid PEM")),
+/// Returns at least one item.
+fn read_pem<T: PemObject>(path: &Path, what: &str) -> io::Result<Vec<T>> {
+    let text = std::fs::read(path).map_err(unusable(path))?;
+    match T::pem_slice_iter(text.trim_prefix("\u{feff}".as_bytes())).collect::<Result<Vec<_>, _>>() {
+        Ok(items) if !items.is_empty() => Ok(items),
+        Ok(_) => Err(unusable(path)(format!("no {what} in PEM format found"))),
+        Err(_) => Err(unusable(path)(format!("the {what} is truncated or is not valid PEM"))),
     }
 }
 

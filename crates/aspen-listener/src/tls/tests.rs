@@ -16,6 +16,7 @@ const LAST_AUTHORITY: Change = |params| params.is_ca = IsCa::Ca(BasicConstraints
 const LEAF: Change = |params| params.is_ca = IsCa::ExplicitNoCa;
 const EXPIRED: Change = |params| params.not_after = date_time_ymd(2001, 1, 1);
 const FUTURE: Change = |params| params.not_before = date_time_ymd(3001, 1, 1);
+const ANCIENT: Change = |params| params.not_before = date_time_ymd(1960, 1, 1);
 const SIGNS: Change = |params| params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
 const SIGNS_DATA: Change = |params| params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
 const FOR_SERVERS: Change =
@@ -43,7 +44,8 @@ fn admits(trusted: &Holder, chain: &[&Holder]) -> bool {
 #[test]
 fn only_a_current_authority_vouches_for_others() {
     // Whether the entry admits itself, a client, and a client of an intermediate authority.
-    let cases: [(&[Change], [bool; 3]); 9] = [
+    let cases: [(&[Change], [bool; 3]); 10] = [
+        (&[AUTHORITY, ANCIENT], [true, true, true]),
         (&[AUTHORITY], [true, true, true]),
         (&[AUTHORITY, SIGNS], [true, true, true]),
         (&[LAST_AUTHORITY], [true, true, false]),
@@ -77,7 +79,8 @@ async fn expiry_is_reported_and_never_replaces_a_valid_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let write = |name, changes: &[Change]| {
         let ((certificate, issuer), path) = (issue(name, None, changes), dir.path().join(name));
-        std::fs::write(&path, certificate.pem() + &issuer.key().serialize_pem()).unwrap();
+        let pem = format!("\u{feff}{}{}", certificate.pem(), issuer.key().serialize_pem());
+        std::fs::write(&path, pem).unwrap();
         path
     };
     let own = write("own", &[EXPIRED]);

@@ -38,8 +38,11 @@ impl Trust {
         for encoded in trusted {
             let anchor = webpki::anchor_from_trusted_cert(&encoded)?.to_owned();
             let fields = Certificate::parse(&encoded).ok_or(webpki::Error::BadDer)?;
-            let issuer = if fields.is_authority { &anchor.subject[..] } else { &fields.issuer };
-            issuers.push(DistinguishedName::in_sequence(issuer));
+            issuers.push(if fields.is_authority {
+DistinguishedName::in_sequence(&anchor.subject)
+} else {
+fields.issuer.clone().into()
+            });
             entries.push(Entry { encoded, anchor, fields });
         }
         #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]

@@ -1,16 +1,11 @@
 //! Open connections. At their limit, the one that has been idle longest makes room for a new one.
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use aspen_core::memory::{Budget, Permit};
+use aspen_core::memory::{Budget, Exhausted, Permit};
 use aspen_core::runtime;
-use axum::body::{Body, HttpBody};
-use bytes::Bytes;
-use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -18,7 +13,7 @@ use tokio::sync::Notify;
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Connections {
-    pub(crate) limit: Budget,
+    limit: Budget,
     idle: Mutex<IdleList>,
 }
 
@@ -29,7 +24,9 @@ struct IdleList {
     signals: BTreeMap<u64, Arc<Notify>>,
 }
 
-pub(crate) struct Connection {
+/// An open connection. It is closed if its first request is late, or if it is idle and another
+/// needs its place.
+pub struct Connection {
     all: Arc<Connections>,
     eviction: Arc<Notify>,
     /// Its place in the idle list. It gets a new one after each request.
@@ -39,30 +36,23 @@ pub(crate) struct Connection {
 }
 
 /// Keeps a connection from being evicted.
-pub(crate) struct Busy(Arc<Connection>);
-
-/// A response body whose connection is busy until it ends.
-pub(crate) struct BusyBody {
-    pub(crate) body: Body,
-    pub(crate) _busy: Busy,
-}
+pub struct Busy(Arc<Connection>);
 
 impl Connections {
     pub(crate) fn new(count_max: usize) -> Arc<Self> {
         Arc::new(Self { limit: Budget::new(count_max), idle: Mutex::default() })
     }
 
-    /// Returns `None` if all connections are busy.
-    pub(crate) async fn admit(self: &Arc<Self>) -> Option<Arc<Connection>> {
+    /// Fails if all connections are busy.
+    pub(crate) async fn admit(self: &Arc<Self>) -> Result<Arc<Connection>, Exhausted> {
         let _permit = match self.limit.try_take(1) {
-            Ok(permit) => permit,
-            Err(_) if self.evict() => self.limit.take_soon(1).await.ok()?,
-            Err(_) => return None,
+            Err(_) if self.evict() => self.limit.take_soon(1).await?,
+            taken => taken?,
         };
         let eviction = Arc::default();
         let first_place = self.add_idle(&eviction);
         let place = Mutex::new(Some(first_place));
-        Some(Arc::new(Connection { all: self.clone(), eviction, place, first_place, _permit }))
+        Ok(Arc::new(Connection { all: self.clone(), eviction, place, first_place, _permit }))
     }
 
     /// Closes the connection that has been idle longest. Returns whether there was one.
@@ -79,7 +69,8 @@ impl Connections {
 }
 
 impl Connection {
-    pub(crate) fn begin_request(self: &Arc<Self>) -> Busy {
+    /// Keeps the connection open until the result is dropped.
+    pub fn begin_request(self: &Arc<Self>) -> Busy {
         self.move_to(None);
         Busy(self.clone())
     }
@@ -120,26 +111,6 @@ impl Drop for Busy {
     }
 }
 
-impl HttpBody for BusyBody {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Weak;
@@ -157,7 +128,7 @@ mod tests {
     async fn only_the_longest_idle_connection_makes_room() {
         let all = Connections::new(2);
         let [(first, first_busy), (second, second_busy)] = [open(&all).await, open(&all).await];
-        assert!(all.admit().await.is_none());
+        assert!(all.admit().await.is_err());
         drop((second_busy, first_busy));
         runtime::sleep(FIRST_REQUEST_TIMEOUT * 2).await;
         assert!(second.upgrade().is_some());
