@@ -38,9 +38,7 @@ impl EtcdListeners {
             return Ok(None);
         };
         options.temporary_dir = Some(dir.to_owned());
-        if open.memory_bytes_max > 0 {
-            options.memory_bytes_max = open.memory_bytes_max;
-        }
+        options.memory_bytes_max = super::memory::budget(open.memory_bytes_max);
         let mut tls = None;
         if let Some((cert, key)) = open.etcd_cert_file.clone().zip(open.etcd_key_file.clone()) {
             let loaded = Tls::load(cert, key, open.etcd_trusted_ca_file.clone()).await;

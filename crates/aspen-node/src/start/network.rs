@@ -27,8 +27,8 @@ pub(super) async fn bind(
     let cookie = cookie(config).await?;
     let secondary = secondary_cookie(open, &cookie).await?;
     let defaults = NodeNetOptions::new(NodeId::new(config.id), secret, cookie);
-    let budget = Some(open.memory_bytes_max).filter(|bytes| *bytes > 0);
-    let inbound_bytes = budget.map_or(usize::MAX, |bytes| (bytes / 4).max(2 * MESSAGE_BYTES_MAX));
+    let budget = super::memory::budget(open.memory_bytes_max);
+    let inbound_bytes = (budget / 4).max(2 * MESSAGE_BYTES_MAX);
     let options = NodeNetOptions {
         inbound_bytes_max: defaults.inbound_bytes_max.min(inbound_bytes),
         listen: dir.listen_address(config.listen),
@@ -42,7 +42,7 @@ pub(super) async fn bind(
         ..defaults
     };
     let net = NodeNet::bind(options).await?;
-    budget.into_iter().for_each(|bytes| net.set_memory_account(MemoryAccount::new(bytes)));
+    net.set_memory_account(MemoryAccount::new(budget));
     secondary.into_iter().for_each(|cookie| net.set_secondary_cookie(cookie));
     net.set_rate_limits(RateLimits {
         operations_per_s: config.ticket_operations_per_s_max.and_then(NonZeroU64::new),
