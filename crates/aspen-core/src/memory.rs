@@ -52,6 +52,8 @@ impl From<OutOfMemory> for WriteFailure {
 /// with a timeout.
 #[derive(Debug)]
 pub struct MemoryAccount {
+    /// The node's `memory_bytes_max`, from which all limits are derived.
+    pub budget_bytes: usize,
     /// Queries that read shards through other queries.
     pub outer_queries: Budget,
     /// Queries on one state.
@@ -70,6 +72,7 @@ impl MemoryAccount {
     pub fn new(budget_bytes: usize) -> Arc<Self> {
         let eighths = |count: usize| Budget::new((budget_bytes / 8).saturating_mul(count));
         Arc::new(Self {
+            budget_bytes,
             outer_queries: eighths(5),
             inner_queries: eighths(2),
             watch_rounds: eighths(1),
@@ -123,7 +126,9 @@ impl RequestMemory {
     /// nothing is held, it grants any size, so everything gets its turn.
     pub fn try_reserve(&self, bytes: usize) -> Option<Permit> {
         let (held, is_small) = (&self.account.held, self.held_bytes() + bytes <= SMALL_BYTES);
-        held.try_take(bytes).ok().or_else(|| (is_small || held.used() == 0).then(|| held.overdraw(bytes)))
+        held.try_take(bytes)
+            .ok()
+            .or_else(|| (is_small || held.used() == 0).then(|| held.overdraw(bytes)))
     }
 
     /// Waits for room, but only while this batch holds little: its responses are sent together, so

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use aspen_core::memory::Budget;
 use aspen_core::Revision;
 use aspen_core::etcd::EtcdCommand;
+use aspen_core::memory::Budget;
 use aspen_core::runtime::{self, watch};
 use futures_util::future::join4;
 use futures_util::stream::BoxStream;
@@ -108,8 +108,7 @@ impl Gateway {
     /// Creates a gateway, which serves while [`Gateway::run`] is polled.
     #[doc(hidden)]
     pub fn new(backend: Arc<dyn Backend>, options: GatewayOptions) -> Arc<Self> {
-        let memory =
-            Budget::new(options.memory_bytes_max.min(MEMORY_BYTES_MAX));
+        let memory = Budget::new(options.memory_bytes_max.min(MEMORY_BYTES_MAX));
         let (auth, hub, counts, floor, is_leader_lost, candidacies) = Default::default();
         let snapshots = Budget::new(ETCD_SNAPSHOTS_MAX);
         Arc::new(Self {

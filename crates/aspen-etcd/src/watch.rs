@@ -19,8 +19,8 @@ use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
 
 use crate::auth::{Principal, needs};
-use crate::gateway::STALL_INTERVAL;
 use crate::error::{Error, Result};
+use crate::gateway::STALL_INTERVAL;
 use crate::proto::{self, FilterType, WatchCreateRequest, WatchRequest, WatchResponse, signed};
 use crate::{Code, Gateway, Messages, ReplicaState};
 pub(crate) use hub::Hub;

@@ -97,7 +97,10 @@ async fn serve_connection(
         router.call(request).map_ok(|response| response.map(|body| BusyBody { body, _busy }))
     });
     let connection = builder.serve_connection(TokioIo::new(&mut socket), service);
-    shutdown.run(connection, http1::Connection::graceful_shutdown).await.map_err(io::Error::other)?;
+    shutdown
+        .run(connection, http1::Connection::graceful_shutdown)
+        .await
+        .map_err(io::Error::other)?;
     // Closing with unread input resets the connection, and the peer may lose its refusal.
     let _ = runtime::timeout(LINGER, discard_input(socket)).await;
     Ok(())

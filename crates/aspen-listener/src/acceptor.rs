@@ -107,7 +107,11 @@ mod tests {
     use super::*;
 
     /// Greets, and says goodbye once the shutdown has begun and the client has answered.
-    async fn greet(mut socket: TcpStream, shutdown: Shutdown, _busy: crate::Busy) -> io::Result<()> {
+    async fn greet(
+        mut socket: TcpStream,
+        shutdown: Shutdown,
+        _busy: crate::Busy,
+    ) -> io::Result<()> {
         socket.write_u8(1).await?;
         shutdown.begun().await;
         socket.read_u8().await?;

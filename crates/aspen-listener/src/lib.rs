@@ -1,4 +1,4 @@
-//! What Aspen's HTTP servers share below HTTP.
+//! The accept loop and the TLS certificates that Aspen's HTTP servers share.
 //!
 //! An [`Acceptor`] limits connections, runs each in a task, and drains them at a shutdown. The
 //! feature `tls` adds certificates that are renewed without a restart.

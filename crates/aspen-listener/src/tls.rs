@@ -216,12 +216,11 @@ impl Loaded {
             None => Arc::new(NoClientAuth),
         };
         #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
-        let config =
-            ServerConfig::builder_with_provider(crypto::ring::default_provider().into())
-                .with_safe_default_protocol_versions()
-                .map_err(io::Error::other)?
-                .with_client_cert_verifier(verifier)
-                .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone())));
+        let config = ServerConfig::builder_with_provider(crypto::ring::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_client_cert_verifier(verifier)
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone())));
         Ok(Self { identity, trust, config })
     }
 }
@@ -245,7 +244,8 @@ fn problem(path: &Path, Validity { from_s, until_s }: Validity) -> Option<String
 /// Returns at least one item.
 fn read_pem<T: PemObject>(path: &Path, what: &str) -> io::Result<Vec<T>> {
     let text = std::fs::read(path).map_err(unusable(path))?;
-    match T::pem_slice_iter(text.trim_prefix("\u{feff}".as_bytes())).collect::<Result<Vec<_>, _>>() {
+    match T::pem_slice_iter(text.trim_prefix("\u{feff}".as_bytes())).collect::<Result<Vec<_>, _>>()
+    {
         Ok(items) if !items.is_empty() => Ok(items),
         Ok(_) => Err(unusable(path)(format!("no {what} in PEM format found"))),
         Err(_) => Err(unusable(path)(format!("the {what} is truncated or is not valid PEM"))),

@@ -7,8 +7,8 @@ use aspen_core::{
 use aspen_layers::number;
 use serde_json::{Map, Value as Json, json};
 
-use crate::time_series::finite;
 use crate::text;
+use crate::time_series::finite;
 
 /// JavaScript's `Number.MAX_SAFE_INTEGER`.
 const SAFE_INTEGER_MAX: u128 = (1 << 53) - 1;

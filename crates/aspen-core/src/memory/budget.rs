@@ -205,6 +205,7 @@ impl Drop for Permit {
 
 #[cfg(all(test, not(madsim)))]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use std::pin::pin;
 
     use super::*;

@@ -6,9 +6,9 @@ use aspen_core::etcd::Keys;
 use aspen_core::{KeyRange, KeyValue, Projection, Revision, SCAN_RESULTS_MAX, ScanRequest};
 
 use super::View;
-use crate::gateway::SMALL_MESSAGE_BYTES;
 use crate::Gateway;
 use crate::error::{Code, Error, Result};
+use crate::gateway::SMALL_MESSAGE_BYTES;
 use crate::proto::{self, RangeRequest, RangeResponse, SortOrder, SortTarget};
 
 /// The most memory that the results of one request may take.

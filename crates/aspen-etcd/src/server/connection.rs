@@ -82,7 +82,9 @@ impl Server {
                     ended = serving => return ended,
                     () = outbox.stalled() => {}
                 }
-                server.acceptor.log_closed(client, "memory is short, and the client is not reading");
+                server
+                    .acceptor
+                    .log_closed(client, "memory is short, and the client is not reading");
                 Ok(())
             }
         };
@@ -161,7 +163,8 @@ async fn handshake(
 ) -> io::Result<(Box<dyn Stream>, Vec<u8>, Option<Arc<str>>)> {
     let keep_alive = TcpKeepalive::new().with_time(TCP_KEEP_ALIVE).with_interval(TCP_KEEP_ALIVE);
     SockRef::from(&socket).set_tcp_keepalive(&keep_alive)?;
-    let (mut stream, user) = aspen_listener::open(socket, tls.as_deref(), &["h2", "http/1.1"]).await?;
+    let (mut stream, user) =
+        aspen_listener::open(socket, tls.as_deref(), &["h2", "http/1.1"]).await?;
     let mut first_bytes = Vec::new();
     while first_bytes.len() < HTTP2_PREFACE.len() && HTTP2_PREFACE.starts_with(&first_bytes) {
         if stream.read_buf(&mut first_bytes).await? == 0 {

@@ -5,9 +5,9 @@ use prost::Message;
 
 use super::Watch;
 use super::change_pages::ChangePages;
-use crate::gateway::SMALL_MESSAGE_BYTES;
 use crate::Gateway;
 use crate::error::{Error, Result, require};
+use crate::gateway::SMALL_MESSAGE_BYTES;
 use crate::proto::{Event, EventType, KeyValue, signed};
 
 /// A message ends with the revision in which it reaches this size.
@@ -41,7 +41,8 @@ impl Watch {
         bytes_max: usize,
     ) -> Result<Option<(Vec<Event>, Revision)>> {
         let mut pages = ChangePages::new(&self.range, span);
-        let (mut events, mut memory, mut last) = (Vec::new(), gateway.memory.empty_permit(), span.0);
+        let (mut events, mut memory, mut last) =
+            (Vec::new(), gateway.memory.empty_permit(), span.0);
         while let Some(mut changes) = pages.next(&*gateway.backend).await? {
             changes.retain(|change| if change.is_delete() { self.deletes } else { self.puts });
             for chunk in changes.chunks_mut(LOOKUPS_MAX) {
@@ -55,7 +56,8 @@ impl Watch {
                     if memory.amount() > bytes_max {
                         return Ok(None);
                     }
-                    memory.try_grow(size_of::<Event>() + change.len_bytes(), SMALL_MESSAGE_BYTES)?;
+                    memory
+                        .try_grow(size_of::<Event>() + change.len_bytes(), SMALL_MESSAGE_BYTES)?;
                     last = change.revision();
                     events.push(event(change.clone()));
                 }

@@ -129,6 +129,8 @@ fn jsonl_errors_name_the_field() {
     }
     let latin = one(Format::Jsonl, b"{\"key\":\"gr\xfcn\"}").unwrap_err();
     assert!(latin.contains("0xfc") && latin.contains("--encoding"), "{latin}");
+    let utf16 = one(Format::Jsonl, b"{\0}\0").unwrap_err();
+    assert!(utf16.contains("--encoding utf-16le"), "{utf16}");
 }
 
 #[test]

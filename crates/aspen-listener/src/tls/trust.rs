@@ -39,9 +39,9 @@ impl Trust {
             let anchor = webpki::anchor_from_trusted_cert(&encoded)?.to_owned();
             let fields = Certificate::parse(&encoded).ok_or(webpki::Error::BadDer)?;
             issuers.push(if fields.is_authority {
-DistinguishedName::in_sequence(&anchor.subject)
-} else {
-fields.issuer.clone().into()
+                DistinguishedName::in_sequence(&anchor.subject)
+            } else {
+                fields.issuer.clone().into()
             });
             entries.push(Entry { encoded, anchor, fields });
         }

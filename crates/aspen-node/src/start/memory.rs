@@ -112,7 +112,8 @@ impl NodeMemory {
     fn limits(&self, group: GroupId, groups: &BTreeMap<GroupId, SizedState>) -> MemoryLimits {
         let StateOptions { head_bytes_max, warm_bytes_max, summary_bytes_max, .. } =
             state_options(group, self.head_bytes_max, shard_count(groups));
-        let frugal = head_bytes_max.saturating_mul(3).saturating_add(warm_bytes_max + summary_bytes_max);
+        let frugal =
+            head_bytes_max.saturating_mul(3).saturating_add(warm_bytes_max + summary_bytes_max);
         let share = self.share(group, groups);
         MemoryLimits::within(if self.is_frugal { share.min(frugal) } else { share }, head_bytes_max)
     }
@@ -121,8 +122,7 @@ impl NodeMemory {
     /// shards together.
     fn share(&self, group: GroupId, groups: &BTreeMap<GroupId, SizedState>) -> usize {
         let page_caches: usize = groups.values().map(|sized| sized.page_cache_bytes).sum();
-        let free =
-            self.bytes_max.saturating_sub(RESERVED_BYTES + self.entry_bytes() + page_caches);
+        let free = self.bytes_max.saturating_sub(RESERVED_BYTES + self.entry_bytes() + page_caches);
         let shards = shard_count(groups);
         let keyspaces = usize::from(shards > 0) + usize::from(groups.contains_key(&GroupId::ETCD));
         free / keyspaces / if group == GroupId::ETCD { 1 } else { shards }

@@ -9,8 +9,8 @@ use super::atomic::{ATOMIC, Atomic};
 use super::operator;
 use super::words::{Word, words};
 use crate::duration::parse_duration;
-use crate::fields::{InputError, error};
 use crate::fields::parse_lease;
+use crate::fields::{InputError, error};
 use crate::removal::check_removal;
 
 /// Lines that begin a section by its name, as JSON has it.

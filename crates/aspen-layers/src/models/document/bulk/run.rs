@@ -3,7 +3,6 @@
 //! A step finds the next matching ids in a snapshot, where a long search conflicts with nothing.
 //! Its transaction then reads only those documents, and checks the filter again.
 
-
 use aspen_core::runtime::{self, Instant, boxed};
 use aspen_core::{InvalidRequest, Key, Value};
 use aspen_txn::Transaction;
