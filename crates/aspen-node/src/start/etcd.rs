@@ -38,9 +38,7 @@ impl EtcdListeners {
             return Ok(None);
         };
         options.temporary_dir = Some(dir.to_owned());
-        if open.memory_bytes_max > 0 {
-            options.memory_bytes_max = open.memory_bytes_max;
-        }
+        options.memory_bytes_max = super::memory::budget(open.memory_bytes_max);
         let mut tls = None;
         if let Some((cert, key)) = open.etcd_cert_file.clone().zip(open.etcd_key_file.clone()) {
             let loaded = Tls::load(cert, key, open.etcd_trusted_ca_file.clone()).await;
@@ -102,11 +100,10 @@ async fn report_expiry(core: Arc<Core>, monitor: Arc<Monitor>, tls: Arc<Tls>) {
     loop {
         let expiry = tls.expiry().await;
         *monitor.etcd_certificate_expiry_s.lock() = Some(expiry.unix_time_s);
-        let known = std::mem::replace(
-            &mut *core.gateway.certificate_problem.lock(),
-            expiry.problem.clone(),
-        );
-        if let Some(problem) = expiry.problem.filter(|problem| Some(problem) != known.as_ref()) {
+        let problem = expiry.problem.map(|problem| format!("the etcd gateway's {problem}"));
+        let known =
+            std::mem::replace(&mut *core.gateway.certificate_problem.lock(), problem.clone());
+        if let Some(problem) = problem.filter(|problem| Some(problem) != known.as_ref()) {
             tracing::warn!("{problem}");
         }
         runtime::sleep(CERTIFICATE_CHECK_INTERVAL).await;

@@ -12,6 +12,7 @@ use aspen_core::{
     Rejection, Revision, SCAN_RESULTS_MAX, ScanRequest, Transaction, TransactionOutcome,
     WriteCommand, WriteError, WriteFailure,
 };
+use aspen_layers::number;
 use aspen_layers::{Namespace, PlainDeletion};
 use aspen_text::Dialect;
 use serde_json::json;
@@ -24,7 +25,7 @@ use crate::commands::input;
 use crate::exit::CliError;
 use crate::output::Output;
 use crate::removal::check_removal;
-use crate::{number, text};
+use crate::text;
 
 pub(crate) async fn set(
     store: &dyn KeyValueStore,
