@@ -5,8 +5,7 @@ mod error;
 pub(crate) mod etcd;
 #[cfg(feature = "program")]
 mod layers;
-#[cfg_attr(not(feature = "program"), allow(dead_code, reason = "only servers use the default"))]
-mod machine_memory;
+pub(crate) mod machine_memory;
 #[cfg(feature = "program")]
 mod print;
 mod settings;

@@ -356,10 +356,10 @@ frozen {
 }
 // New settings go here. Each gets a method of the same name on `NodeBuilder`.
 open {
-    /// The memory for all memtables and caches of the node, in bytes: at least 64 MiB, or 0 to size
-    /// them by `head_bytes_max`. More memory speeds up large stores. The default is 0 in an
-    /// embedded node or if `head_bytes_max` is set, and otherwise a quarter of the machine's or the
-    /// container's memory.
+    /// The memory for all memtables and caches of the node, in bytes: at least 64 MiB. More memory
+    /// speeds up large stores. The default is a quarter of the machine's or the container's memory.
+    /// 0 means that quarter with small caches, and is the default in an embedded node or if
+    /// `head_bytes_max` is set.
     memory_bytes_max: usize = 0, Integer;
     /// How long the cluster waits after the last member is upgraded before it finishes the upgrade,
     /// in milliseconds (0: never). The longest value of any member applies. Nodes can be downgraded

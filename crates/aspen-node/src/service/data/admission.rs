@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use aspen_core::memory::{OutOfMemory, RequestMemory, ReservedMemory};
+use aspen_core::memory::{OutOfMemory, Permit, RequestMemory};
 use aspen_core::{
     Command, Operation, Proposal, Rejection, Reply, SCAN_BYTES_MAX, VALUE_BYTES_MAX, WriteError,
 };
@@ -64,10 +64,7 @@ fn require_memory_for_leases(
 }
 
 /// The reads of a transaction are made in `apply`, which cannot refuse them.
-fn reserve_for_results(
-    group: &Group,
-    command: &Command,
-) -> Result<Option<ReservedMemory>, OutOfMemory> {
+fn reserve_for_results(group: &Group, command: &Command) -> Result<Option<Permit>, OutOfMemory> {
     let bytes_of = |operation: &Operation| match operation {
         Operation::Get { key } => {
             let found = group.state().read_in_memory(std::slice::from_ref(key), None);

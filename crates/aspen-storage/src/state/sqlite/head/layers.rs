@@ -233,8 +233,6 @@ pub(crate) struct Head {
     pub(crate) deleted: DeletedRanges,
     /// What the blocks, the layers and the cache of the runs may take together, in bytes.
     pub(super) shared_bytes_max: usize,
-    /// Whether that limit is part of a budget, and so must cover the allocator's overhead too.
-    pub(super) is_budgeted: bool,
     /// What readers may see: changes above its revision belong to an entry being applied.
     pub(crate) registers: Registers,
     /// The locks of transactions over several shards, as of the registers.
@@ -268,7 +266,6 @@ impl Head {
             blocks: BlockCache::default(),
             deleted: DeletedRanges::default(),
             shared_bytes_max: limits.shared_bytes,
-            is_budgeted: limits.is_budgeted,
             flushed: registers.applied.clone(),
             body_revision: registers.revision,
             loaded: Revision::ZERO,
@@ -362,9 +359,7 @@ impl Head {
     }
 
     fn block_bytes_max(&self) -> usize {
-        let left = self.shared_bytes_max.saturating_sub(self.bytes() + self.keys.0.cached_bytes());
-        // Blocks count a third more than they hold.
-        if self.is_budgeted { left } else { left.saturating_add(left / 3) }
+        self.shared_bytes_max.saturating_sub(self.bytes() + self.keys.0.cached_bytes())
     }
 
     /// Evicts the blocks whose memory the layers and the runs need.

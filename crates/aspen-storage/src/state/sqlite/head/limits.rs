@@ -23,7 +23,6 @@ pub struct MemoryLimits {
     pub(super) shared_bytes: usize,
     pub(super) warm_bytes: usize,
     pub(super) summary_bytes: usize,
-    pub(super) is_budgeted: bool,
 }
 
 impl MemoryLimits {
@@ -37,7 +36,6 @@ impl MemoryLimits {
             shared_bytes: bytes - warm_bytes - summary_bytes,
             warm_bytes,
             summary_bytes,
-            is_budgeted: true,
         }
     }
 
@@ -59,8 +57,7 @@ impl MemoryLimits {
 
     /// Returns how many bytes of undo rows a flush may hold.
     pub(crate) fn undo_bytes(self) -> usize {
-        let share = self.left_by_layers() / if self.is_budgeted { 4 } else { 2 };
-        share.clamp(HEAD_BYTES_MIN / 4, self.head_bytes)
+        (self.left_by_layers() / 4).clamp(HEAD_BYTES_MIN / 4, self.head_bytes)
     }
 }
 
@@ -71,7 +68,6 @@ impl From<&StateOptions> for MemoryLimits {
             shared_bytes: options.head_bytes_max.saturating_mul(3),
             warm_bytes: options.warm_bytes_max,
             summary_bytes: options.summary_bytes_max,
-            is_budgeted: false,
         }
     }
 }
@@ -91,15 +87,13 @@ impl SqliteStateMachine {
         // Evictions take a while, so they come before the lock. A new generation may come between.
         limits.limit_runs(&self.core.body().keys);
         let mut head = self.core.head.write();
-        // Each step must lower the limit of the blocks by what it says.
-        head.is_budgeted = true;
         while head.blocks.bytes() > limits.shared_bytes.saturating_add(EVICTION_STEP_BYTES) {
             head.shared_bytes_max = head.blocks.bytes() - EVICTION_STEP_BYTES;
             head.trim_blocks();
             RwLockWriteGuard::bump(&mut head);
         }
         *self.core.limits.lock() = limits;
-        (head.shared_bytes_max, head.is_budgeted) = (limits.shared_bytes, limits.is_budgeted);
+        head.shared_bytes_max = limits.shared_bytes;
         limits.limit_runs(&head.keys);
         head.trim_blocks();
         let evicted =
@@ -118,9 +112,9 @@ mod tests {
     fn a_budget_is_used_up_and_never_exceeded() {
         let options = StateOptions::default();
         let within = |bytes| MemoryLimits::within(bytes, options.head_bytes_max);
-        assert_eq!(within(96 << 20), MemoryLimits { is_budgeted: true, ..(&options).into() });
+        assert_eq!(within(96 << 20), (&options).into());
         for bytes in [1 << 20, 1 << 30, usize::MAX] {
-            let MemoryLimits { head_bytes, shared_bytes, warm_bytes, summary_bytes, .. } =
+            let MemoryLimits { head_bytes, shared_bytes, warm_bytes, summary_bytes } =
                 within(bytes);
             assert_eq!(shared_bytes + warm_bytes + summary_bytes, bytes);
             assert!(2 * head_bytes < shared_bytes && head_bytes <= options.head_bytes_max);

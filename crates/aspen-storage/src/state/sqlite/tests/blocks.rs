@@ -58,7 +58,7 @@ async fn neighbours_are_read_ahead_within_a_bound() {
     for first in (0..5_000).step_by(100) {
         let range = KeyRange::half_open(key(first).into_bytes(), key(first + 100).into_bytes());
         assert_eq!(machine.scan(ScanRequest::new(range), None).await.unwrap().entries.len(), 100);
-        let held = machine.core.head.read().blocks.bytes() / 4 * 3;
+        let held = machine.core.head.read().blocks.bytes();
         assert!(held <= 3 * options().head_bytes_max);
     }
     // A full cache still takes in a range that is read often.
@@ -71,22 +71,6 @@ async fn neighbours_are_read_ahead_within_a_bound() {
         machine.scan(request.clone(), None).await.unwrap();
     }
     panic!("it is not cached");
-}
-
-#[tokio::test]
-async fn without_a_budget_the_cache_holds_three_memtables_of_rows() {
-    let dir = tempfile::tempdir().unwrap();
-    let options = StateOptions { head_bytes_max: 1 << 20, warm_bytes_max: 0, ..options() };
-    let machine = open_with(dir.path(), options);
-    let puts = (0..4_800).map(|number| put(number, &"v".repeat(500))).collect();
-    machine.apply(vec![entry(1, vec![transaction(puts)])]).await.unwrap();
-    machine.flush().await.unwrap();
-    for first in (0..4_800).step_by(100) {
-        let range = KeyRange::half_open(key(first).into_bytes(), key(first + 100).into_bytes());
-        machine.scan(ScanRequest::new(range), None).await.unwrap();
-    }
-    let cached = (0..4_800).filter_map(|number| machine.read_in_memory(&[key(number)], None));
-    assert_eq!(cached.count(), 4_800);
 }
 
 #[tokio::test]
