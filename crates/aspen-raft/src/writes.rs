@@ -4,7 +4,6 @@ pub(crate) mod applied_index;
 pub(crate) mod batcher;
 pub(crate) mod entry_timelines;
 pub(crate) mod entry_times;
-pub(crate) mod in_flight;
 pub(crate) mod proposer;
 pub(crate) mod saturation;
 pub(crate) mod waiting_proposals;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::memory::{Budget, Permit};
 use aspen_core::trace::{Stage, Timeline};
 use aspen_core::{ReadError, runtime};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -12,7 +13,6 @@ use crate::pacer::Pacer;
 use crate::reads::read_index::read_index;
 use crate::reads::reader::in_time;
 use crate::replica::Replica;
-use crate::writes::in_flight::{InFlight, InFlightPermit};
 
 /// How many rounds of one consistency may overlap.
 const ROUNDS_IN_FLIGHT_MAX: usize = 128;
@@ -23,20 +23,20 @@ const ROUND_DELAY: Duration = Duration::from_millis(300);
 /// The rounds for reads of one consistency.
 pub(crate) struct ReadRounds {
     queue: mpsc::Sender<RoundWaiter>,
-    waiting: Arc<InFlight>,
+    waiting: Budget,
 }
 
 /// One call that waits for the next round.
 struct RoundWaiter {
     answer: oneshot::Sender<Result<(), ReadError>>,
-    _permit: InFlightPermit,
+    _permit: Permit,
     timeline: Option<Timeline>,
 }
 
 impl ReadRounds {
     /// Starts the task of the rounds; it ends when this is dropped.
     pub(crate) fn start(replica: Arc<Replica>, lease: bool) -> Self {
-        let waiting = InFlight::new(replica.options.reads_waiting_max);
+        let waiting = Budget::new(replica.options.reads_waiting_max);
         // What waits is counted, so the queue is never full.
         let (queue, receiver) = mpsc::channel(waiting.max());
         runtime::spawn(run(replica, receiver, lease));
@@ -51,7 +51,7 @@ impl ReadRounds {
     }
 
     fn join(&self, answer: oneshot::Sender<Result<(), ReadError>>) -> Result<(), ReadError> {
-        let permit = self.waiting.enter(1).ok_or_else(|| {
+        let permit = self.waiting.try_take(1).map_err(|_| {
             let max = self.waiting.max();
             ReadError::Overloaded(format!("{max} reads are waiting (reads_waiting_max)"))
         })?;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::memory::Permit;
 use aspen_core::runtime::Instant;
 use aspen_core::{GroupId, NotLeader, Rejection, Reply, WriteError, WriteFailure, runtime};
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
@@ -20,7 +21,6 @@ use crate::pacer::Pacer;
 use crate::replica::Replica;
 use crate::writes::entry_timelines::EntryTimelines;
 use crate::writes::entry_times::EntryTimes;
-use crate::writes::in_flight::InFlightPermit;
 use crate::writes::proposer::{WriteResults, encode_batch, not_applied};
 use crate::writes::waiting_proposals::WaitingProposals;
 
@@ -53,7 +53,7 @@ const FILL_TIME_MAX: Duration = Duration::from_millis(100);
 struct BatchCaller {
     count: usize,
     answer: oneshot::Sender<WriteResults>,
-    _permit: InFlightPermit,
+    _permit: Permit,
 }
 
 /// The size of an entry, or of several.

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::memory::{Budget, Permit};
 use aspen_core::trace::{Stage, Timeline};
 use aspen_core::{
     InvalidRequest, Proposal, ProposalBatch, Reply, TRANSACTION_BYTES_MAX, WriteError,
@@ -20,7 +21,6 @@ use tokio::sync::{mpsc, oneshot};
 use crate::leases::clock::LeaseKeeper;
 use crate::replica::Replica;
 use crate::writes::batcher::Batcher;
-use crate::writes::in_flight::{InFlight, InFlightPermit};
 use crate::writes::waiting_proposals::{WaitingProposals, proposal_len_bytes};
 
 pub(crate) type WriteResults = Vec<Result<Reply, WriteError>>;
@@ -29,14 +29,14 @@ pub(crate) type WriteResults = Vec<Result<Reply, WriteError>>;
 pub(crate) struct Proposer {
     replica: Arc<Replica>,
     queue: mpsc::Sender<WaitingProposals>,
-    in_flight: Arc<InFlight>,
+    in_flight: Budget,
 }
 
 impl Proposer {
     /// Starts the group's batching task; it ends when the proposer is dropped.
     pub(crate) fn start(leases: Arc<LeaseKeeper>) -> Self {
         let replica = leases.replica.clone();
-        let in_flight = InFlight::new(replica.options.operations_in_flight_max);
+        let in_flight = Budget::new(replica.options.operations_in_flight_max);
         // Every waiting call holds at least one proposal, so the count bounds the queue.
         let (queue, receiver) = mpsc::channel(replica.options.operations_in_flight_max);
         runtime::spawn(Batcher::new(replica.clone()).run(leases, receiver));
@@ -99,7 +99,7 @@ impl Proposer {
     }
 
     pub(crate) fn in_flight(&self) -> usize {
-        self.in_flight.count()
+        self.in_flight.used()
     }
 
     /// Waits until every proposal in flight has its answer.
@@ -107,21 +107,21 @@ impl Proposer {
         self.in_flight.idle().await;
     }
 
-    fn admit(&self, count: usize) -> Result<InFlightPermit, WriteError> {
+    fn admit(&self, count: usize) -> Result<Permit, WriteError> {
         if self.replica.is_stopping() {
             return Err(not_applied(WriteFailure::Unavailable("the node is stopping".into())));
         }
         if !self.replica.is_leader() {
             return Err(WriteError::not_applied(self.replica.not_leader()));
         }
-        self.in_flight.enter(count).ok_or_else(|| self.overloaded())
+        self.in_flight.try_take(count).map_err(|_| self.overloaded())
     }
 
     /// Queues at once, whether or not the returned future is ever polled.
     fn submit(
         &self,
         proposals: Vec<Proposal>,
-        permit: InFlightPermit,
+        permit: Permit,
     ) -> impl Future<Output = WriteResults> + Send + '_ {
         let count = proposals.len();
         let (answer, receiver) = oneshot::channel();

@@ -1,12 +1,12 @@
 //! Proposals that wait for a log entry, and the bytes that they add to it.
 
+use aspen_core::memory::Permit;
 use aspen_core::runtime::{self, Instant};
 use aspen_core::trace::Timeline;
 use aspen_core::{Command, CommitStep, Proposal, Transaction};
 use aspen_storage::state::apply::ExtendedProposal;
 use tokio::sync::oneshot;
 
-use crate::writes::in_flight::InFlightPermit;
 use crate::writes::proposer::WriteResults;
 
 /// What a proposal adds to its batch beside its keys and values.
@@ -26,7 +26,7 @@ pub(crate) struct WaitingProposals {
     pub(crate) extended: Option<Box<ExtendedProposal>>,
     pub(crate) len_bytes: usize,
     pub(crate) answer: oneshot::Sender<WriteResults>,
-    pub(crate) permit: InFlightPermit,
+    pub(crate) permit: Permit,
     pub(crate) timeline: Option<Timeline>,
     pub(crate) queued_at: Instant,
 }
@@ -35,7 +35,7 @@ impl WaitingProposals {
     pub(crate) fn new(
         proposals: Vec<Proposal>,
         answer: oneshot::Sender<WriteResults>,
-        permit: InFlightPermit,
+        permit: Permit,
     ) -> Self {
         let len_bytes = proposals.iter().map(proposal_len_bytes).sum();
         let timeline = Timeline::current();
@@ -55,7 +55,7 @@ impl WaitingProposals {
         proposal: ExtendedProposal,
         command_bytes: usize,
         answer: oneshot::Sender<WriteResults>,
-        permit: InFlightPermit,
+        permit: Permit,
     ) -> Self {
         let len_bytes = PROPOSAL_OVERHEAD_BYTES + command_bytes;
         let extended = Some(Box::new(proposal));
