@@ -43,6 +43,17 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, CodecError> {
         .map_err(|error| CodecError { detail: error.to_string() })
 }
 
+/// Returns the length of a value's encoding in bytes, without building it.
+///
+/// # Errors
+/// As [`encode`].
+pub fn encoded_len<T: Serialize + ?Sized>(value: &T) -> Result<usize, CodecError> {
+    let mut writer = bincode::enc::write::SizeWriter::default();
+    bincode::serde::encode_into_writer(value, &mut writer, config())
+        .map_err(|error| CodecError { detail: error.to_string() })?;
+    Ok(writer.bytes_written)
+}
+
 /// Decodes exactly one value from all of `bytes`.
 ///
 /// # Errors

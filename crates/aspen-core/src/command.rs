@@ -4,6 +4,7 @@ mod access;
 mod atomic;
 mod commit;
 mod compare;
+mod internal;
 mod load;
 mod operation;
 mod proposal;
@@ -19,6 +20,7 @@ pub use commit::{
     PREPARED_COUNT_MAX, RANGE_LOCKS_MAX, Resolution, TransactionId,
 };
 pub use compare::{Compare, CompareOperator, CompareTarget, ReadConflict};
+pub use internal::InternalCommand;
 pub use load::{LOAD_ENTRIES_MAX, LOAD_LEASES_MAX, LOAD_REVISION_MAX, LoadEntry, LoadId, LoadStep};
 pub use operation::{Operation, OperationResult};
 pub use proposal::{BATCH_PROPOSALS_MAX, Command, ExpiringLease, Proposal, ProposalBatch};

@@ -154,9 +154,9 @@ impl KeyTtl {
 }
 
 impl Command {
-    /// Returns the first `ttl_ms` that is not [`KeyTtl::Whole`]. Versions up to 0.1.3 reject it.
+    /// Returns the first `ttl_ms` that is not [`KeyTtl::Whole`], and so needs the TTL clock.
     pub fn tagged_ttl(&self) -> Option<u64> {
-        if let Self::Load(LoadStep::Add { entries, .. }) = self {
+        if let Self::Load(LoadStep::Add { entries, .. }) = self.without_reserve() {
             return entries.iter().find_map(|entry| match entry {
                 LoadEntry::Put { ttl_ms, .. } => ttl_ms.filter(|ttl_ms| KeyTtl::is_tagged(*ttl_ms)),
                 LoadEntry::Delete { .. } => None,

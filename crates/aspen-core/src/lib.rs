@@ -92,7 +92,7 @@ pub use admin::peer_text::{InvalidPeer, is_host_and_port};
 #[doc(hidden)]
 pub use command::{
     ABORT_RECORDS_MAX, Access, BEGUN_AHEAD_MS_MAX, COMMIT_RECORDS_MAX, ExpiringLease,
-    FINISHED_RECORDS_MAX, LoadId, LoadStep, LockMode, PARTICIPANTS_MAX, Span,
+    FINISHED_RECORDS_MAX, InternalCommand, LoadId, LoadStep, LockMode, PARTICIPANTS_MAX, Span,
 };
 #[doc(hidden)]
 pub use duration_histogram::{DurationCounts, DurationHistogram};

@@ -5,10 +5,9 @@ use std::io;
 use std::sync::Arc;
 
 use aspen_core::{
-    Command, GroupId, LogIndex, NodeId, NodeRecord, Proposal, ProposalBatch, Reply, Term, codec,
-    runtime,
+Command, GroupId, InternalCommand, LogIndex, NodeId, NodeRecord, Proposal, Reply, Term,
 };
-use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal, LogBatch};
+use aspen_storage::state::apply::log_batch;
 use aspen_storage::{AppliedState, GroupLog, StateMachine};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{Stream, TryStreamExt};
@@ -17,7 +16,7 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 use crate::adapter::log::LogAdapter;
 use crate::adapter::state_machine::to_entry;
 use crate::adapter::types::{
-    EncodedBatch, LeaderId, LogId, Member, Membership, Payload, RaftEntry, Vote,
+    LeaderId, LogId, Member, Membership, Payload, RaftEntry, Vote,
 };
 use crate::adapter::wire::{self, Malformed};
 use crate::error::OpenError;
@@ -108,10 +107,9 @@ impl ClosedReplica {
         state: &dyn StateMachine,
         commands: Vec<Command>,
     ) -> io::Result<Vec<Reply>> {
-        // Such a TTL comes from another shard, so the cluster has enabled the clock.
         if commands.iter().any(|command| command.tagged_ttl().is_some()) {
-            let start = ExtendedProposal { session: None, command: ExtendedCommand::StartTtlClock };
-            let batch = encode_batch(Vec::new(), vec![start]).map_err(io::Error::other)?;
+            let start = InternalCommand::StartTtlClock.into();
+            let batch = encode_batch(vec![start]).map_err(io::Error::other)?;
             self.commit_entry(state, Payload::Normal(batch)).await?;
         }
         let Some(payload) = batch_of(commands)? else { return Ok(Vec::new()) };
@@ -148,8 +146,8 @@ impl ClosedReplica {
             match &entry.payload {
                 Payload::Blank => {}
                 Payload::Normal(batch) => {
-                    let batch = LogBatch::decode(&batch.bytes).map_err(Malformed::from)?;
-                    status.last_write_ms = status.last_write_ms.max(Some(batch.time_ms()));
+                    let batch = log_batch::decode(&batch.bytes).map_err(Malformed::from)?;
+                    status.last_write_ms = status.last_write_ms.max(Some(batch.time_ms));
                 }
                 Payload::Membership(membership) => {
                     status.voters = membership.voter_ids().map(NodeId::new).collect();
@@ -226,12 +224,10 @@ fn membership_of(own: NodeRecord) -> io::Result<Payload> {
 }
 
 /// One batch of the store's own commands; none without any.
-fn batch_of(commands: Vec<Command>) -> Result<Option<Payload>, Malformed> {
+fn batch_of(commands: Vec<Command>) -> io::Result<Option<Payload>> {
     if commands.is_empty() {
         return Ok(None);
     }
     let proposals = commands.into_iter().map(|command| Proposal { session: None, command });
-    let time_ms = runtime::unix_time_ms();
-    let batch = codec::encode(&ProposalBatch { time_ms, proposals: proposals.collect() })?;
-    Ok(Some(Payload::Normal(EncodedBatch::new(batch))))
+    Ok(Some(Payload::Normal(encode_batch(proposals.collect()).map_err(io::Error::other)?)))
 }

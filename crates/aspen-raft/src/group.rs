@@ -1,21 +1,19 @@
 //! One group's replica on this node, as the rest of the node uses it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use aspen_core::capability::Capabilities;
 use aspen_core::request::integrity::{Pace, Verification};
 use aspen_core::runtime::{self, Elapsed};
 use aspen_core::{
-    Command, GroupId, GroupMetrics, LeaseId, LeaseRequest, LeaseResponse, LogIndex, NodeId,
+    Command, GroupId, GroupMetrics, InternalCommand, LeaseId, LeaseRequest, LeaseResponse, LogIndex, NodeId,
     NodeRecord, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError, ReadReply,
     ReadRequest, Reply, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, Term,
-    TransactionId, Validation, WriteError, WriteFailure,
+    TransactionId, Validation, WriteError,
 };
 use aspen_storage::StateMachine;
-use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::mpsc;
@@ -30,7 +28,8 @@ use crate::peers::snapshot_receiver::SnapshotReceiver;
 use crate::peers::watch_interest::Listener;
 use crate::reads::reader::Reader;
 use crate::replica::Replica;
-use crate::writes::proposer::Proposer;
+use crate::writes::admission;
+use crate::writes::proposer::{Proposer, only_result};
 
 /// How often [`Group::wait_metrics`] polls values that change without a notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -79,7 +78,8 @@ impl Group {
     }
 
     /// Replicates proposals: the same order, one result per proposal. All that wait together share
-    /// one log entry. Only the leader proposes; other replicas answer with the leader.
+    /// one log entry, in which internal commands are applied after the others. Only the leader
+    /// proposes; other replicas answer with the leader.
     ///
     /// A write is answered once it is durable on a majority and applied here. Dropping the future
     /// does not cancel the write. A command that the state refuses, such as after a conflict, gives
@@ -94,7 +94,8 @@ impl Group {
     ) -> BoxFuture<'_, Vec<Result<Reply, WriteError>>> {
         proposals.iter_mut().for_each(|proposal| self.draw_lease(&mut proposal.command));
         let needs = WriteNeeds::of(proposals.iter().map(|proposal| &proposal.command));
-        if needs.are_met(&self.leases) {
+        let is_admitted = |it: &Proposal| admission::check(&self.replica, &it.command).is_ok();
+        if needs.are_met(&self.leases) && proposals.iter().all(is_admitted) {
             return Box::pin(self.proposer.propose(proposals));
         }
         Box::pin(async move {
@@ -102,37 +103,18 @@ impl Group {
                 return vec![Err(error); proposals.len()];
             }
             let results =
-                ttl_clock::start_and_propose(&self.leases, &self.proposer, proposals).await;
+                admission::propose(&self.leases, &self.proposer, proposals).await;
             needs.after(&self.leases).await;
             results
         })
     }
 
-    /// Replicates an extended command. `enabled` are the capabilities that the cluster has enabled.
+    /// Calls [`Group::propose`] with one proposal.
     ///
     /// # Errors
-    /// As [`Group::propose`]; `Unavailable` if the command's capability is not enabled.
-    pub async fn propose_extended(
-        &self,
-        mut proposal: ExtendedProposal,
-        enabled: &Capabilities,
-    ) -> Result<Reply, WriteError> {
-        let needed = proposal.command.capability();
-        if !enabled.contains(needed) {
-            let detail = format!("`{needed}` is not enabled yet; finish the upgrade first");
-            return Err(WriteError::not_applied(WriteFailure::Unavailable(detail)));
-        }
-        if let ExtendedCommand::UseLeaseReserve(command) = &mut proposal.command {
-            self.draw_lease(command);
-        }
-        let needs = WriteNeeds::of_extended(&proposal.command);
-        if !needs.are_met(&self.leases) {
-            Box::pin(needs.before(&self.leases)).await?;
-        }
-        ttl_clock::start_for(&self.leases, &self.proposer, &proposal.command).await?;
-        let reply = self.proposer.propose_extended(proposal).await;
-        needs.after(&self.leases).await;
-        reply
+    /// As [`Group::propose`].
+    pub async fn propose_one(&self, proposal: Proposal) -> Result<Reply, WriteError> {
+        only_result(self.propose(vec![proposal]).await)
     }
 
     pub(crate) fn proposals_in_flight(&self) -> usize {
@@ -430,13 +412,9 @@ impl Group {
     /// of the voters. A second call ends a comparison that is still running.
     ///
     /// # Errors
-    /// As [`Group::propose_extended`].
-    pub fn verify<'a>(
-        &'a self,
-        pace: Pace,
-        enabled: &'a Capabilities,
-    ) -> BoxFuture<'a, Result<Verification, WriteError>> {
-        Box::pin(crate::integrity::compare::compare(self, pace, enabled))
+    /// As [`Group::propose`].
+    pub fn verify(&self, pace: Pace) -> BoxFuture<'_, Result<Verification, WriteError>> {
+        Box::pin(crate::integrity::compare::compare(self, pace))
     }
 
     /// Returns when this replica was opened or last computed a digest, in Unix milliseconds.
@@ -477,10 +455,14 @@ impl Group {
     /// since it has to do the same on every replica. This group is to be its home, which need not
     /// ask another one when it expires.
     fn draw_lease(&self, command: &mut Command) {
-        if let Command::GrantLease { lease, .. } = command
+        if let Command::Internal(internal) = command
+            && let InternalCommand::UseLeaseReserve(command) = &mut **internal
+        {
+            self.draw_lease(command);
+        } else if let Command::GrantLease { lease, .. } = command
             && *lease == LeaseId::UNCHOSEN
         {
-            let homes = self.replica.lease_homes.get().and_then(Weak::upgrade);
+            let homes = self.replica.homes();
             let is_home =
                 |lease| homes.as_ref().is_none_or(|it| it.is_home(self.id(), lease) != Some(false));
             *lease = LeaseId::draw_until(is_home);

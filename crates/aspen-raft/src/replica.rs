@@ -27,7 +27,7 @@ use crate::health::vitals::{Io, Vitals};
 use crate::host_metrics::HostCounters;
 use crate::integrity::digest_round::DigestRounds;
 use crate::integrity::snapshot_files::SnapshotFiles;
-use crate::leases::homes::SharedLeaseHomes;
+use crate::leases::homes::{LeaseHomes, SharedLeaseHomes};
 use crate::metrics::{group_metrics, is_sole_voter, role};
 use crate::options::RaftOptions;
 use crate::peers::election_clock::LastHeard;
@@ -92,6 +92,14 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
+    pub(crate) fn homes(&self) -> Option<Arc<dyn LeaseHomes>> {
+        self.lease_homes.get()?.upgrade()
+    }
+
+    pub(crate) fn is_upgrade_finished(&self) -> bool {
+        self.homes().is_some_and(|homes| homes.is_upgrade_finished())
+    }
+
     pub(crate) fn upkeep(&self) -> &UpkeepRecord {
         self.state.upkeep().unwrap_or(&self.unsaved_upkeep)
     }

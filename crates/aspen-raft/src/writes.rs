@@ -1,5 +1,6 @@
 //! Proposals on their way into the log and their replies back.
 
+pub(crate) mod admission;
 pub(crate) mod applied_index;
 pub(crate) mod batcher;
 pub(crate) mod entry_timelines;

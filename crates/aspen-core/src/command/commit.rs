@@ -34,8 +34,8 @@ pub const PREPARED_COUNT_MAX: usize = 10_000;
 pub const PREPARED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The maximum number of a shard's prepared transactions that lock ranges. Further ones are
-/// rejected as for [`PREPARED_COUNT_MAX`]. Every write is checked against each of them. Until the
-/// capability `range-locks` is enabled, this limits the total number of their ranges instead.
+/// rejected as for [`PREPARED_COUNT_MAX`]. Every write is checked against each of them. A
+/// prepare that is logged under its own tag counts each of its ranges instead.
 pub const RANGE_LOCKS_MAX: usize = 1_000;
 
 /// The maximum number of commit records per shard. A further one is rejected with an error that

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::bounded::bounded_by;
 use crate::{
-    ClientId, CommitStep, EXPIRE_LEASES_MAX, LeaseId, LoadStep, Revision, SessionStamp, Transaction,
+    ClientId, CommitStep, EXPIRE_LEASES_MAX, InternalCommand, LeaseId, LoadStep, Revision, SessionStamp, Transaction,
 };
 
 /// How many proposals one log entry may carry. Leaders batch far fewer; the limit bounds the cost
@@ -15,8 +15,6 @@ bounded_by!(proposals_bound, BATCH_PROPOSALS_MAX);
 bounded_by!(leases_bound, EXPIRE_LEASES_MAX);
 
 /// A command that a group replicates.
-///
-/// Further commands are variants of `ExtendedCommand` in `aspen-storage`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// A transaction.
@@ -62,6 +60,11 @@ pub enum Command {
     Commit(CommitStep),
     /// A step of a load, which stores keys exactly as they were at their source.
     Load(LoadStep),
+    /// A command that only a node proposes. It has no encoding here, so no message can carry it.
+    // A skipped variant must stay last, or it would shift the tags that the others are decoded by.
+    #[doc(hidden)]
+    #[serde(skip)]
+    Internal(Box<InternalCommand>),
 }
 
 impl Command {
@@ -70,7 +73,26 @@ impl Command {
         match self {
             Self::Transaction(transaction) => Some(transaction),
             Self::Commit(step) => step.transaction(),
+            Self::Internal(command) => command.transaction(),
             _ => None,
+        }
+    }
+
+    /// Returns the internal command, if this is one.
+    #[doc(hidden)]
+    pub fn internal(&self) -> Option<&InternalCommand> {
+        match self {
+            Self::Internal(command) => Some(command),
+            _ => None,
+        }
+    }
+
+    /// Returns the command that [`InternalCommand::UseLeaseReserve`] wraps, or else this one.
+    #[doc(hidden)]
+    pub fn without_reserve(&self) -> &Self {
+        match self.internal() {
+            Some(InternalCommand::UseLeaseReserve(command)) => command,
+            _ => self,
         }
     }
 }

@@ -79,8 +79,8 @@ impl LeaseHomes for ShardLeaseHomes {
         }
     }
 
-    fn is_enabled(&self, capability: Capability) -> bool {
-        self.core.registry().enabled.contains(capability)
+    fn is_upgrade_finished(&self) -> bool {
+        self.core.registry().enabled.contains(Capability::RELEASE_0_2_0)
     }
 
     fn has_moved(&self, group: GroupId) -> bool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_core::etcd::{EtcdCommand, Keys, Step};
 use aspen_core::{
-    Command, DELETE_RANGE_KEYS_MAX, Key, KeyRange, LEASE_KEYS_MAX, LeaseId, Operation, Projection,
+    Command, InternalCommand, DELETE_RANGE_KEYS_MAX, Key, KeyRange, LEASE_KEYS_MAX, LeaseId, Operation, Projection,
     SCAN_RESULTS_MAX, ScanRequest,
 };
 use aspen_storage::StateMachine;
@@ -66,6 +66,13 @@ impl Cost {
                 Self::new(Effect::Grows, key_cost(0))
             }
             Command::RevokeLease { lease } => Self::of_revocation(*lease),
+            Command::Internal(command) => match &**command {
+                InternalCommand::Etcd(command) | InternalCommand::EtcdLargeDelete(command) => {
+                    Self::of_etcd(command)
+                }
+                InternalCommand::UseLeaseReserve(command) => Self::of(command),
+                other => Self::of_branches(other.transaction().map_or(&[], |it| &it.success), &[]),
+            },
             Command::Load(_)
             | Command::OpenSession { .. }
             | Command::Compact { .. }
@@ -73,7 +80,7 @@ impl Cost {
         }
     }
 
-    pub(crate) fn of_etcd(command: &EtcdCommand) -> Self {
+    fn of_etcd(command: &EtcdCommand) -> Self {
         if let EtcdCommand::RevokeWithin(lease, _) = command {
             return Self::of_revocation(*lease);
         }

@@ -16,13 +16,12 @@ use std::sync::{Arc, Weak};
 use aspen_core::request::RequestError;
 use aspen_core::request::etcd::{DefragmentEtcd, ProposeEtcd};
 use aspen_core::{
-    Caller, ClientRequest, ClientResponse, Command, Consistency, GroupId, LeaseRequest,
+    Caller, ClientRequest, ClientResponse, Command, Consistency, GroupId, InternalCommand, InvalidRequest, LeaseRequest,
     LeaseResponse, PartsReply, PartsRequest, Proposal, ReadError, ReadRequest, Reply, ScanRequest,
     SessionStamp, SqlError, SqlReply, SqlRequest, Validation, WatchPoll, WatchPollError,
     WatchReply, WriteError, WriteFailure, runtime,
 };
 use aspen_raft::Group;
-use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{BoxFuture, join_all, join3};
 
 use self::closed_shard::RestoreGuard;
@@ -30,7 +29,7 @@ use self::contended_writes::{propose_in_turn, refuse_for_reads};
 use super::Service;
 use super::cluster::control;
 use super::cross_shard::waiting_snapshots::SnapshotLock;
-use super::cross_shard::{client_clocks, extended_commits};
+use super::cross_shard::client_clocks;
 use crate::contention::led_shard;
 use crate::core::Core;
 use crate::counters::foreground::Served;
@@ -69,11 +68,13 @@ impl Batch {
         command: Command,
         core: &Core,
     ) {
-        let admitted = client_clocks::admit(core, group, &command)
-            .and_then(|()| extended_commits::admit(core, &command))
-            .map_err(WriteError::from);
+        // No message can carry an internal command, but a client in this process passes values.
+        let admitted = match command {
+            Command::Internal(_) => Err(InvalidRequest::new("only a node proposes this command")),
+            _ => client_clocks::admit(core, group, &command),
+        };
         if let Err(refusal) = admitted {
-            return self.answer(position, ClientResponse::Propose(Err(refusal)));
+            return self.answer(position, ClientResponse::Propose(Err(refusal.into())));
         }
         if let Some(held) = core.cross_shard.waiting_snapshots.overtaken_by(group, &command) {
             return self
@@ -183,11 +184,10 @@ pub(super) async fn propose_etcd(
     let proposing = async {
         let group = etcd_replica(core)?;
         let mut disk = DiskAdmission::new(&core.guard, &core.host, &group);
-        disk.admit(Cost::of_etcd(&command)).await?;
+        let command = InternalCommand::etcd(command).into();
+        disk.admit(Cost::of(&command)).await?;
         core.counters.proposals.add(GroupId::ETCD, 1);
-        let registry = core.registry();
-        let (session, command) = (Some(session), ExtendedCommand::etcd(command, &registry.enabled));
-        group.propose_extended(ExtendedProposal { session, command }, &registry.enabled).await
+        group.propose_one(Proposal { session: Some(session), command }).await
     };
     let (began, result) = (runtime::now(), proposing.await);
     core.counters.foreground.record(caller.endpoint, Served::write(stored_bytes), began);
@@ -199,9 +199,7 @@ pub(super) async fn defragment_etcd(
     _: Caller,
     DefragmentEtcd(revision): DefragmentEtcd,
 ) -> Result<(), RequestError> {
-    let command = ExtendedCommand::EtcdDefragment(revision);
-    let proposal = ExtendedProposal { session: None, command };
-    etcd_replica(core)?.propose_extended(proposal, &core.registry().enabled).await?;
+    etcd_replica(core)?.propose_one(InternalCommand::EtcdDefragment(revision).into()).await?;
     Ok(())
 }
 

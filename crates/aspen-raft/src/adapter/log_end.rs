@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aspen_core::runtime::wait_until;
-use aspen_core::{Command, GroupId, Proposal, ProposalBatch, codec};
-use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal, LogBatch};
+use aspen_core::{Command, GroupId, InternalCommand, Proposal};
+use aspen_storage::state::apply::log_batch;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -72,14 +72,15 @@ fn is_inert(entry: &RaftEntry) -> bool {
     let EntryPayload::Normal(batch) = &entry.payload else {
         return matches!(entry.payload, EntryPayload::Blank);
     };
-    let compacts = |proposal: &Proposal| matches!(proposal.command, Command::Compact { .. });
-    let compares = |proposal: &ExtendedProposal| {
-        use ExtendedCommand::{Barrier, Digest, Dispute};
-        matches!(proposal.command, Barrier | Digest { .. } | Dispute { is_open: false })
+    let changes_nothing = |Proposal { command, .. }: &Proposal| {
+        use InternalCommand::{Barrier, Digest, Dispute};
+        matches!(command, Command::Compact { .. })
+            || matches!(
+                command.internal(),
+                Some(Barrier | Digest { .. } | Dispute { is_open: false })
+            )
     };
-    codec::decode_prefix::<ProposalBatch>(&batch.bytes)
-        .is_ok_and(|(batch, _)| batch.proposals.iter().all(compacts))
-        && LogBatch::decode(&batch.bytes).is_ok_and(|batch| batch.extended().iter().all(compares))
+    log_batch::decode(&batch.bytes).is_ok_and(|batch| batch.proposals.iter().all(changes_nothing))
 }
 
 /// Returns the index that follows `last`.
@@ -100,11 +101,9 @@ mod tests {
         let end = LogEnd::new(GroupId::META);
         let append = |is_change: bool| {
             let command = Command::OpenSession { client: ClientId::new([1; 16]) };
-            let proposals =
-                Vec::from_iter(is_change.then_some(Proposal { session: None, command }));
-            let digest =
-                ExtendedProposal { session: None, command: ExtendedCommand::Digest { round: 1 } };
-            let payload = EntryPayload::Normal(encode_batch(proposals, vec![digest]).unwrap());
+            let mut proposals = vec![InternalCommand::Digest { round: 1 }.into()];
+            proposals.extend(is_change.then_some(Proposal { session: None, command }));
+            let payload = EntryPayload::Normal(encode_batch(proposals).unwrap());
             let log_id = LogId::new(LeaderId { term: 1, node_id: 1 }, end.get());
             end.inspect(&[RaftEntry { log_id, payload }]);
             end.set(log_id.index + 1);

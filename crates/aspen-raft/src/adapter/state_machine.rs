@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{GroupId, Reply, runtime};
-use aspen_storage::state::apply::LogBatch;
+use aspen_storage::state::apply::log_batch;
 use aspen_storage::{AppliedState, Entry, EntryPayload, StateError, StateMachine};
 use futures_util::stream::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -215,7 +215,7 @@ pub(crate) fn to_entry(entry: RaftEntry) -> Result<Entry, Malformed> {
 
 fn dispute_in(entry: &Entry) -> Option<bool> {
     let EntryPayload::Batch(bytes) = &entry.payload else { return None };
-    LogBatch::dispute_in(bytes)
+    log_batch::dispute_in(bytes)
 }
 
 fn answer(

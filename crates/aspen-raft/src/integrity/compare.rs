@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aspen_core::capability::Capabilities;
 use aspen_core::request::integrity::{Pace, ReplicaCheck, Verdict, Verification};
-use aspen_core::{NodeId, WriteError, WriteFailure, runtime};
+use aspen_core::{InternalCommand, NodeId, WriteError, WriteFailure, runtime};
 use aspen_storage::state::StateDigest;
-use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::join_all;
 
 use super::digest_round::{DigestMessage, DigestProgress};
@@ -24,7 +22,6 @@ const FLUSH_PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) async fn compare(
     group: &Group,
     pace: Pace,
-    enabled: &Capabilities,
 ) -> Result<Verification, WriteError> {
     let replica = &*group.replica;
     if !replica.is_leader() {
@@ -40,8 +37,8 @@ pub(crate) async fn compare(
     if members().count() == 1 {
         replica.digests.note_alone(round);
     }
-    let command = ExtendedCommand::Digest { round };
-    group.propose_extended(ExtendedProposal { session: None, command }, enabled).await?;
+    let command = InternalCommand::Digest { round };
+    group.propose_one(command.into()).await?;
     let waiting = members().zip(expecting).map(|(node, first)| async move {
         let first = first.unwrap_or_else(DigestProgress::Failed);
         (node, wait(replica, node, round, first).await)
@@ -52,8 +49,8 @@ pub(crate) async fn compare(
     if matches!(verdict, Verdict::Agrees | Verdict::Differs | Verdict::Disputed) {
         // The log reaches replicas that are down now. If this fails, a marked replica soon asks for
         // another comparison.
-        let command = ExtendedCommand::Dispute { is_open: verdict == Verdict::Disputed };
-        let _ = group.propose_extended(ExtendedProposal { session: None, command }, enabled).await;
+        let command = InternalCommand::Dispute { is_open: verdict == Verdict::Disputed };
+        let _ = group.propose_one(command.into()).await;
     }
     let telling = verification.replicas.iter().map(async |check| {
         if let Some(message) = verdict_message(check.verdict, verdict, round) {

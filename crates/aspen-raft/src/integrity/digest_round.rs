@@ -6,10 +6,10 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use aspen_core::LogIndex;
+use aspen_core::{InternalCommand, LogIndex};
 use aspen_core::request::integrity::Pace;
 use aspen_core::runtime::{self, Instant};
-use aspen_storage::state::apply::{ExtendedCommand, LogBatch};
+use aspen_storage::state::apply::log_batch;
 use aspen_storage::state::{CopyId, DigestScan, StateDigest};
 use aspen_storage::{StateError, StateMachine};
 use parking_lot::Mutex;
@@ -153,9 +153,8 @@ impl DigestRounds {
         let round = self.0.lock().current.as_ref().filter(is_expected)?.id;
         let names_round = |entry: &RaftEntry| {
             let Payload::Normal(batch) = &entry.payload else { return false };
-            let command = ExtendedCommand::Digest { round };
-            LogBatch::decode(&batch.bytes)
-                .is_ok_and(|batch| batch.extended().iter().any(|it| it.command == command))
+            let digest = InternalCommand::Digest { round }.into();
+            log_batch::decode(&batch.bytes).is_ok_and(|batch| batch.proposals.contains(&digest))
         };
         Some((round, entries.position(names_round)?))
     }

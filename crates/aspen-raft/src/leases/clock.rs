@@ -237,10 +237,7 @@ impl LeaseKeeper {
         leases: &[LeaseId],
     ) -> Result<Vec<Option<u64>>, ReadError> {
         in_time(&self.replica, self.confirm_term()).await?;
-        let is_enabled = ttl_clock::is_enabled(self);
-        self.ttls(leases, |keys, lease| {
-            if is_enabled { keys.aged_ttl(lease, BootInstant::now()) } else { keys.ttl_ms(lease) }
-        })
+        self.ttls(leases, |keys, lease| keys.aged_ttl(lease, BootInstant::now()))
     }
 
     fn ttls(

@@ -9,7 +9,6 @@ use aspen_core::{
     Access, Command, EXPIRE_LEASES_MAX, ExpiringLease, LEASE_KEYS_MAX, Proposal, ReadError, Reply,
     TransactionId, runtime,
 };
-use aspen_storage::state::apply::ExtendedProposal;
 use futures_util::future::join4;
 use futures_util::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -243,8 +242,7 @@ pub(super) async fn propose(
     leases: Vec<ExpiringLease>,
 ) -> Result<u64, String> {
     let command = Command::ExpireLeases { leases };
-    let proposals = vec![Proposal { session: None, command }];
-    match write_in_term(keeper, leader, proposals, Vec::new()).await? {
+    match write_in_term(keeper, leader, command).await? {
         Some(Reply::LeasesExpired { leases, keys, revision }) => {
             let group = keeper.replica.group;
             tracing::debug!(%group, leases, keys, %revision, "leases expired");
@@ -254,14 +252,14 @@ pub(super) async fn propose(
     }
 }
 
-/// Writes a log entry in this term and no other, and returns its first reply.
+/// Logs a command in this term and no other, and returns its reply.
 pub(super) async fn write_in_term(
     keeper: &LeaseKeeper,
     leader: LeaderId,
-    proposals: Vec<Proposal>,
-    extended: Vec<ExtendedProposal>,
+    command: Command,
 ) -> Result<Option<Reply>, String> {
-    let batch = encode_batch(proposals, extended).map_err(|error| error.to_string())?;
+    let proposal = Proposal { session: None, command };
+    let batch = encode_batch(vec![proposal]).map_err(|error| error.to_string())?;
     let (responder, written) = OneshotResponder::new_pair();
     let request = keeper.replica.raft.write(batch).with_leader(leader).responder(responder);
     request.await.map_err(|fatal| fatal.to_string())?;

@@ -6,7 +6,6 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use aspen_core::capability::Capability;
 use aspen_core::{GroupId, LeaseId};
 use async_trait::async_trait;
 
@@ -30,10 +29,8 @@ pub trait LeaseHomes: Send + Sync {
         Ok(None)
     }
 
-    /// Returns whether the cluster has enabled a capability.
-    fn is_enabled(&self, _capability: Capability) -> bool {
-        false
-    }
+    /// Returns whether the cluster's upgrade to this release is finished.
+    fn is_upgrade_finished(&self) -> bool;
 
     /// Returns whether a resize has moved a group's keys away permanently.
     fn has_moved(&self, _group: GroupId) -> bool {

@@ -5,23 +5,21 @@
 //! sets a TTL, and in periodic checkpoints. The next leader adds the time that has surely passed
 //! since the last date, and so counts failovers and stops.
 
-use std::sync::Weak;
 use std::time::Duration;
 
-use aspen_core::capability::Capability;
 use aspen_core::runtime::{self, BootInstant};
 use aspen_core::{
-    BATCH_PROPOSALS_MAX, Command, CommitStep, LeaseId, Proposal, ReadError, WriteError,
+    BATCH_PROPOSALS_MAX, Command, CommitStep, InternalCommand, LeaseId, Proposal, ReadError,
     WriteFailure,
 };
-use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
+use aspen_storage::state::apply::log_batch::Section;
 
 use super::clock::{LeaseKeeper, leading};
 use super::expiry::write_in_term;
 use super::group_time::GroupTime;
 use super::write_needs::WriteNeeds;
 use crate::adapter::types::LeaderId;
-use crate::writes::proposer::{Proposer, WriteResults};
+use crate::writes::proposer::{Proposer, only_result};
 
 /// How often the voters' clocks are read while keys wait. Each checkpoint is a log entry.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
@@ -91,9 +89,9 @@ pub(super) async fn ensure_time(keeper: &LeaseKeeper) -> Result<(), ReadError> {
     if knows_time(keeper, BootInstant::now()) { Ok(()) } else { read_time(keeper).await }
 }
 
-/// Records the clock and all new deadlines, if the group needs that and the cluster allows it.
+/// Records the clock and all new deadlines, if the group needs that.
 pub(super) async fn checkpoint(keeper: &LeaseKeeper, leader: LeaderId) -> Result<(), ReadError> {
-    if has_moved(keeper) || !is_enabled(keeper) || runtime::planted("ttls-restart") {
+    if has_moved(keeper) || runtime::planted("ttls-restart") {
         return Ok(());
     }
     let _in_order = keeper.checkpointing.lock().await;
@@ -109,11 +107,8 @@ pub(super) async fn checkpoint(keeper: &LeaseKeeper, leader: LeaderId) -> Result
         let is_last = deadlines.len() < CHECKPOINT_DEADLINES_MAX;
         // Replicas before 0.2.0 store the date like a deadline, and never read it.
         deadlines.extend(unix_ms.map(|unix_ms| (LeaseId::TTL_CLOCK, unix_ms)));
-        let command = ExtendedCommand::TtlCheckpoint { clock_ms, deadlines };
-        let extended = vec![ExtendedProposal { session: None, command }];
-        write_in_term(keeper, leader, Vec::new(), extended)
-            .await
-            .map_err(ReadError::Unavailable)?;
+        let command = InternalCommand::TtlCheckpoint { clock_ms, deadlines };
+        write_in_term(keeper, leader, command.into()).await.map_err(ReadError::Unavailable)?;
         if is_last {
             return Ok(());
         }
@@ -122,97 +117,37 @@ pub(super) async fn checkpoint(keeper: &LeaseKeeper, leader: LeaderId) -> Result
 
 /// Returns the command that ends an entry which may set a TTL, so that the TTL's start survives a
 /// crash. Without it, the next checkpoint records the deadline.
-pub(crate) fn start_of_ttls(
-    keeper: &LeaseKeeper,
-    proposals: &[Proposal],
-    extended: &[ExtendedProposal],
-) -> Option<ExtendedProposal> {
-    let sets_ttl = proposals.iter().any(|proposal| may_set_ttl(&proposal.command))
-        || extended.iter().any(|proposal| match &proposal.command {
-            ExtendedCommand::UseLeaseReserve(command) => may_set_ttl(command),
-            other => matches!(other, ExtendedCommand::DecidePrepared { .. }),
-        });
-    // A dispute must be last in its entry.
-    let is_dispute = |it: &ExtendedProposal| matches!(it.command, ExtendedCommand::Dispute { .. });
-    let has_room = extended.len() < BATCH_PROPOSALS_MAX && !extended.last().is_some_and(is_dispute);
-    if !sets_ttl || !has_room || runtime::planted("ttls-restart") {
+pub(crate) fn start_of_ttls(keeper: &LeaseKeeper, proposals: &[Proposal]) -> Option<Proposal> {
+    if !proposals.iter().any(|it| may_set_ttl(&it.command)) || runtime::planted("ttls-restart") {
         return None;
     }
+    let sections = || proposals.iter().map(Section::of);
+    // A dispute must be last in its entry.
+    let has_room = sections().filter(|it| *it == Section::Internal).count() < BATCH_PROPOSALS_MAX
+        && sections().all(|it| it != Section::Dispute);
     let (clock_ms, unix_ms) = keeper.with_keys(|keys| keys.date(BootInstant::now()))?;
-    let command = ExtendedCommand::StartTtls { clock_ms, unix_ms: unix_ms? };
-    has_capability(keeper, command.capability())
-        .then_some(ExtendedProposal { session: None, command })
+    let command = InternalCommand::StartTtls { clock_ms, unix_ms: unix_ms? };
+    (has_room && keeper.replica.is_upgrade_finished()).then(|| command.into())
 }
 
 fn may_set_ttl(command: &Command) -> bool {
-    match command {
+    match command.without_reserve() {
         Command::Commit(CommitStep::Prepare { .. }) => false,
         Command::Commit(CommitStep::Finish { commit, .. }) => *commit,
-        _ => WriteNeeds::of([command]).sets_ttl,
+        Command::Internal(command) => matches!(**command, InternalCommand::DecidePrepared { .. }),
+        other => WriteNeeds::of([other]).sets_ttl,
     }
 }
 
 fn has_moved(keeper: &LeaseKeeper) -> bool {
-    let homes = keeper.replica.lease_homes.get().and_then(Weak::upgrade);
-    homes.is_some_and(|homes| homes.has_moved(keeper.replica.group))
+    keeper.replica.homes().is_some_and(|homes| homes.has_moved(keeper.replica.group))
 }
 
-fn has_capability(keeper: &LeaseKeeper, capability: Capability) -> bool {
-    let homes = keeper.replica.lease_homes.get().and_then(Weak::upgrade);
-    homes.is_some_and(|homes| homes.is_enabled(capability))
-}
-
-pub(super) fn is_enabled(keeper: &LeaseKeeper) -> bool {
-    is_started(keeper) || has_capability(keeper, Capability::TTL_CLOCK)
-}
-
-fn is_started(keeper: &LeaseKeeper) -> bool {
-    keeper.with_keys(|keys| keys.has_clock) == Some(true)
-}
-
-fn needs_clock(proposal: &Proposal) -> bool {
-    proposal.command.tagged_ttl().is_some()
-}
-
-/// Proposes, after starting the clock if proposals need it. If that fails, so do they.
-pub(crate) async fn start_and_propose(
-    keeper: &LeaseKeeper,
-    proposer: &Proposer,
-    mut proposals: Vec<Proposal>,
-) -> WriteResults {
-    if !proposals.iter().any(needs_clock) || is_started(keeper) {
-        return proposer.propose(proposals).await;
+/// Starts the clock, unless the group has one.
+pub(crate) async fn start(keeper: &LeaseKeeper, proposer: &Proposer) -> Result<(), WriteFailure> {
+    if keeper.with_keys(|keys| keys.has_clock) == Some(true) {
+        return Ok(());
     }
-    let Err(failure) = start(keeper, proposer).await else {
-        return proposer.propose(proposals).await;
-    };
-    let refused: Vec<bool> = proposals.iter().map(needs_clock).collect();
-    proposals.retain(|proposal| !needs_clock(proposal));
-    let mut results = proposer.propose(proposals).await.into_iter();
-    let refusal = Err(WriteError::not_applied(failure));
-    let result = |is_refused| if is_refused { Some(refusal.clone()) } else { results.next() };
-    refused.into_iter().filter_map(result).collect()
-}
-
-/// Starts the clock if `command` needs it.
-pub(crate) async fn start_for(
-    keeper: &LeaseKeeper,
-    proposer: &Proposer,
-    command: &ExtendedCommand,
-) -> Result<(), WriteError> {
-    if command.tagged_ttl().is_some() && !is_started(keeper) {
-        start(keeper, proposer).await.map_err(WriteError::not_applied)?;
-    }
-    Ok(())
-}
-
-async fn start(keeper: &LeaseKeeper, proposer: &Proposer) -> Result<(), WriteFailure> {
-    if !is_enabled(keeper) {
-        return Err(WriteFailure::Unavailable(format!(
-            "expires_at needs `{}`, which is not enabled yet; finish the upgrade first",
-            Capability::TTL_CLOCK
-        )));
-    }
-    let proposal = ExtendedProposal { session: None, command: ExtendedCommand::StartTtlClock };
-    proposer.propose_extended(proposal).await.map(drop).map_err(|error| error.failure)
+    let results = proposer.propose(vec![InternalCommand::StartTtlClock.into()]).await;
+    only_result(results).map(drop).map_err(|error| error.failure)
 }

@@ -2,7 +2,6 @@
 
 use aspen_core::runtime::{self, BootInstant};
 use aspen_core::{Command, LoadStep, Operation, ReadError, Transaction, WriteError, WriteFailure};
-use aspen_storage::state::apply::ExtendedCommand;
 
 use super::clock::LeaseKeeper;
 use super::{overdue, ttl_clock};
@@ -19,7 +18,8 @@ pub(crate) struct WriteNeeds {
 
 impl WriteNeeds {
     pub(crate) fn of<'a>(commands: impl IntoIterator<Item = &'a Command>) -> Self {
-        commands.into_iter().fold(Self::default(), |needs, command| match command {
+        let commands = commands.into_iter().map(Command::without_reserve);
+        commands.fold(Self::default(), |needs, command| match command {
             Command::Load(LoadStep::Add { entries, .. }) => {
                 let sets_ttl = needs.sets_ttl || entries.iter().any(|entry| entry.has_own_ttl());
                 Self { sets_ttl, may_be_due: true, ..needs }
@@ -27,13 +27,6 @@ impl WriteNeeds {
             Command::PinRevision { .. } => Self { observes: true, ..needs },
             _ => command.transaction().map_or(needs, |transaction| needs.with(transaction)),
         })
-    }
-
-    pub(crate) fn of_extended(command: &ExtendedCommand) -> Self {
-        match command {
-            ExtendedCommand::UseLeaseReserve(command) => Self::of([command]),
-            _ => command.transaction().map_or_else(Self::default, |it| Self::default().with(it)),
-        }
     }
 
     fn with(mut self, transaction: &Transaction) -> Self {

@@ -109,10 +109,9 @@ impl HistoryCompactor {
             return;
         }
         let proposal = Proposal { session: None, command: Command::Compact { horizon } };
-        match group.propose(vec![proposal]).await.pop() {
-            Some(Ok(_)) => self.compacted = horizon,
-            Some(Err(error)) => tracing::warn!(group = %group.id(), %error, "compaction failed"),
-            None => {}
+        match group.propose_one(proposal).await {
+            Ok(_) => self.compacted = horizon,
+            Err(error) => tracing::warn!(group = %group.id(), %error, "compaction failed"),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aspen_core::runtime::Instant;
 use aspen_core::{GroupId, NotLeader, Rejection, Reply, WriteError, WriteFailure, runtime};
-use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
+use aspen_storage::state::apply::log_batch::Section;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
@@ -235,32 +235,25 @@ impl Batcher {
 }
 
 /// Replicates one batch and answers every caller that waits for it. Returns whether it was applied.
-async fn carry_out(leases: Arc<LeaseKeeper>, mut batch: Vec<WaitingProposals>) -> bool {
+async fn carry_out(leases: Arc<LeaseKeeper>, batch: Vec<WaitingProposals>) -> bool {
     let replica = &*leases.replica;
-    // Callers must be in the order of the replies, and those to extended proposals come last.
-    // Replicas look for a dispute only at the very end of an entry.
-    if batch.iter().any(|waiting| waiting.extended.is_some()) {
-        let is_dispute =
-            |it: &ExtendedProposal| matches!(it.command, ExtendedCommand::Dispute { .. });
-        batch.sort_by_key(|waiting| waiting.extended.as_deref().map(is_dispute));
-    }
-    let (mut proposals, mut extended, mut timelines) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut proposals, mut timelines) = (Vec::new(), Vec::new());
     let mut callers = Vec::with_capacity(batch.len());
     for waiting in batch {
         let count = waiting.count();
-        debug_assert!(extended.is_empty() || waiting.proposals.is_empty(), "callers out of order");
         proposals.extend(waiting.proposals);
-        extended.extend(waiting.extended.map(|proposal| *proposal));
         timelines.extend(waiting.timeline);
         callers.push(BatchCaller { count, answer: waiting.answer, _permit: waiting.permit });
     }
-    extended.extend(ttl_clock::start_of_ttls(&leases, &proposals, &extended));
-    let expected = proposals.len() + extended.len();
-    let replies = match encode_batch(proposals, extended) {
+    proposals.extend(ttl_clock::start_of_ttls(&leases, &proposals));
+    // For each of the entry's replies, the position of the proposal that it answers.
+    let mut positions = Vec::from_iter(0..proposals.len());
+    positions.sort_by_key(|position| Section::of(&proposals[*position]));
+    let replies = match encode_batch(proposals) {
         Ok(batch) => {
             throttle::charge(replica, batch.bytes.len());
             let batch = EncodedBatch { timelines: EntryTimelines::new(timelines), ..batch };
-            replicate(replica, batch).await.and_then(|replies| check(replies, expected))
+            replicate(replica, batch).await.and_then(|replies| reorder(replies, positions))
         }
         Err(error) => Err(error),
     };
@@ -290,14 +283,18 @@ fn is_refused_by_lock(reply: &Reply) -> bool {
     matches!(reply, Reply::Rejected(Rejection::LockHeld(_)))
 }
 
-fn check(replies: Replies, expected: usize) -> Result<Replies, WriteError> {
-    match replies.0.len() {
-        actual if actual == expected => Ok(replies),
-        actual => {
-            let detail = format!("{actual} replies to {expected} proposals");
-            Err(WriteError::maybe_applied(WriteFailure::Bug(detail)))
-        }
+/// Moves each reply to the position of its proposal.
+fn reorder(Replies(replies): Replies, positions: Vec<usize>) -> Result<Replies, WriteError> {
+    if replies.len() != positions.len() {
+        let detail = format!("{} replies to {} proposals", replies.len(), positions.len());
+        return Err(WriteError::maybe_applied(WriteFailure::Bug(detail)));
     }
+    if positions.is_sorted() {
+        return Ok(Replies(replies));
+    }
+    let mut placed = Vec::from_iter(positions.into_iter().zip(replies));
+    placed.sort_by_key(|(position, _)| *position);
+    Ok(Replies(placed.into_iter().map(|(_, reply)| reply).collect()))
 }
 
 /// Replicates a batch. Waits a moment for a leader that no quorum has confirmed yet.
@@ -328,7 +325,7 @@ async fn replicate(replica: &Replica, batch: EncodedBatch) -> Result<Replies, Wr
 }
 
 /// Returns whether the leader's lease ran out more than [`LEASE_WAIT`] ago. Waiting would then only
-/// hold up the rest of an older client's batch.
+/// hold up the rest of a client's batch.
 fn has_lost_quorum(replica: &Replica) -> bool {
     replica.with_metrics(|metrics| metrics.last_quorum_acked.is_some())
         && !replica.hears_majority(replica.options.lease() + LEASE_WAIT)

@@ -9,14 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::trace::{Stage, Timeline};
-use aspen_core::{
-    InvalidRequest, Proposal, ProposalBatch, Reply, TRANSACTION_BYTES_MAX, WriteError,
-    WriteFailure, codec, runtime,
-};
-use aspen_storage::state::apply::{ExtendedProposal, LogBatch};
+use aspen_core::{Proposal, ProposalBatch, Reply, WriteError, WriteFailure, runtime};
+use aspen_storage::state::apply::log_batch;
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::adapter::types::EncodedBatch;
 use crate::leases::clock::LeaseKeeper;
 use crate::replica::Replica;
 use crate::writes::batcher::Batcher;
@@ -53,26 +51,6 @@ impl Proposer {
         let results = self.propose_in_parts(proposals).await;
         self.replica.counters.count_proposals(began, &results);
         results
-    }
-
-    /// Proposes one extended command, and waits for its reply.
-    pub(crate) async fn propose_extended(
-        &self,
-        proposal: ExtendedProposal,
-    ) -> Result<Reply, WriteError> {
-        let encoded = codec::encode(&proposal.command);
-        let len = encoded.map_err(|error| InvalidRequest::new(error.to_string()))?.len();
-        let counted = proposal.command.carried_bytes().unwrap_or(len);
-        InvalidRequest::check_limit("TRANSACTION_BYTES_MAX", TRANSACTION_BYTES_MAX, counted)?;
-        let (began, permit) = (runtime::now(), self.admit(1)?);
-        Timeline::enter_current(Stage::Propose);
-        let (answer, receiver) = oneshot::channel();
-        let waiting = WaitingProposals::extended(proposal, len, answer, permit);
-        self.queue.try_send(waiting).map_err(|_| stopped())?;
-        let mut results = self.outcome(receiver, 1).await;
-        self.replica.counters.count_proposals(began, &results);
-        let missing = || WriteError::maybe_applied(WriteFailure::Bug("no reply".into()));
-        results.pop().ok_or_else(missing)?
     }
 
     async fn propose_in_parts(&self, proposals: Vec<Proposal>) -> WriteResults {
@@ -178,15 +156,15 @@ fn in_parts(proposals: Vec<Proposal>, count_max: usize, bytes_max: usize) -> Vec
 }
 
 /// The batch as one entry's payload.
-pub(crate) fn encode_batch(
-    proposals: Vec<Proposal>,
-    extended: Vec<ExtendedProposal>,
-) -> Result<crate::adapter::types::EncodedBatch, WriteError> {
-    let batch = ProposalBatch { time_ms: runtime::unix_time_ms(), proposals };
-    let bytes = LogBatch::new(batch, extended).encode();
-    bytes
-        .map(crate::adapter::types::EncodedBatch::new)
+pub(crate) fn encode_batch(proposals: Vec<Proposal>) -> Result<EncodedBatch, WriteError> {
+    log_batch::encode(ProposalBatch { time_ms: runtime::unix_time_ms(), proposals })
+        .map(EncodedBatch::new)
         .map_err(|error| not_applied(WriteFailure::Bug(format!("cannot encode a batch: {error}"))))
+}
+
+/// Returns the result of a call with one proposal.
+pub(crate) fn only_result(mut results: WriteResults) -> Result<Reply, WriteError> {
+    results.pop().ok_or_else(|| WriteError::maybe_applied(WriteFailure::Bug("no reply".into())))?
 }
 
 pub(crate) fn not_applied(failure: WriteFailure) -> WriteError {

@@ -2,8 +2,7 @@
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::trace::Timeline;
-use aspen_core::{Command, CommitStep, Proposal, Transaction};
-use aspen_storage::state::apply::ExtendedProposal;
+use aspen_core::{Command, CommitStep, Proposal, Transaction, codec};
 use tokio::sync::oneshot;
 
 use crate::writes::in_flight::InFlightPermit;
@@ -22,8 +21,6 @@ const EXPIRING_LEASE_BYTES: usize = 18;
 /// The proposals of one call.
 pub(crate) struct WaitingProposals {
     pub(crate) proposals: Vec<Proposal>,
-    /// Set instead of `proposals`.
-    pub(crate) extended: Option<Box<ExtendedProposal>>,
     pub(crate) len_bytes: usize,
     pub(crate) answer: oneshot::Sender<WriteResults>,
     pub(crate) permit: InFlightPermit,
@@ -41,7 +38,6 @@ impl WaitingProposals {
         let timeline = Timeline::current();
         Self {
             proposals,
-            extended: None,
             len_bytes,
             answer,
             permit,
@@ -50,21 +46,9 @@ impl WaitingProposals {
         }
     }
 
-    /// One extended proposal, whose command is encoded in `command_bytes`.
-    pub(crate) fn extended(
-        proposal: ExtendedProposal,
-        command_bytes: usize,
-        answer: oneshot::Sender<WriteResults>,
-        permit: InFlightPermit,
-    ) -> Self {
-        let len_bytes = PROPOSAL_OVERHEAD_BYTES + command_bytes;
-        let extended = Some(Box::new(proposal));
-        Self { extended, len_bytes, ..Self::new(Vec::new(), answer, permit) }
-    }
-
     /// Returns the number of proposals.
     pub(crate) fn count(&self) -> usize {
-        self.proposals.len() + usize::from(self.extended.is_some())
+        self.proposals.len()
     }
 
     /// Whether they may be deferred: they finish committed transactions, and may forget others.
@@ -90,6 +74,7 @@ pub(crate) fn proposal_len_bytes(proposal: &Proposal) -> usize {
             }
             Command::Load(step) => step.len_bytes() + step.len() * PROPOSAL_OVERHEAD_BYTES,
             Command::ExpireLeases { leases } => leases.len() * EXPIRING_LEASE_BYTES,
+            Command::Internal(command) => codec::encoded_len(command).unwrap_or_default(),
             Command::OpenSession { .. }
             | Command::Compact { .. }
             | Command::GrantLease { .. }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use aspen_core::capability::Capabilities;
 use aspen_core::request::integrity::Pace;
 use aspen_core::{ClusterController, Consistency, ControlError, GroupRole, NodeId, runtime};
 use aspen_raft::{Group, RaftHost, RaftOptions};
@@ -82,7 +81,7 @@ async fn a_replica_that_cannot_flush_lives_and_shortens_its_log_later() {
 
 #[tokio::test]
 async fn a_comparison_during_a_long_flush_does_not_block_writes() {
-    let (node, enabled) = (Node::leading().await, Capabilities::supported());
+    let node = Node::leading().await;
     node.put("before").await;
     let flushing = node.disk.flusher.lock().await;
     let writing = async {
@@ -91,6 +90,6 @@ async fn a_comparison_during_a_long_flush_does_not_block_writes() {
         }
         drop(flushing);
     };
-    let (compared, ()) = tokio::join!(node.group.verify(Pace::Full, &enabled), writing);
+    let (compared, ()) = tokio::join!(node.group.verify(Pace::Full), writing);
     assert_eq!(compared.unwrap().replicas.len(), 1);
 }

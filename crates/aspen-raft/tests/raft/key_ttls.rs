@@ -3,7 +3,6 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use aspen_core::capability::Capability;
 use aspen_core::expiry::KeyTtl;
 use aspen_core::{
     Command, Compare, Consistency, GroupId, KeyRange, LeaseId, NodeId, Operation, PeerHandler,
@@ -35,8 +34,8 @@ impl LeaseHomes for Release {
         Ok(None)
     }
 
-    fn is_enabled(&self, capability: Capability) -> bool {
-        self.is_finished || capability != Capability::RELEASE_0_2_0
+    fn is_upgrade_finished(&self) -> bool {
+        self.is_finished
     }
 }
 

@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use aspen_core::capability::Capabilities;
-use aspen_core::expiry::KeyTtl;
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
-    ClientId, ClusterController, Command, Consistency, KeyRange, LeaseId, LeaseRequest,
+    ClientId, ClusterController, Command, Consistency, InternalCommand, KeyRange, LeaseId, LeaseRequest,
     LeaseResponse, LeaseStatus, LoadId, LoadStep, NodeId, Operation, Proposal, ReadError,
     Rejection, Reply, Revision, ScanRequest, SessionStamp, Transaction, Value,
 };
 use aspen_raft::{Group, RaftOptions};
-use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 
 use crate::cluster::*;
 
@@ -242,7 +239,7 @@ async fn many_leases_end_together() {
         write(&group, command(Command::Transaction(transaction))).await.unwrap();
     }
     let empty = runtime::timeout(PATIENCE, async {
-        while !group.state().leases().await.unwrap().is_empty() {
+        while group.state().leases().await.unwrap().iter().any(|it| it.0 != LeaseId::TTL_CLOCK) {
             runtime::sleep(Duration::from_millis(20)).await;
         }
     });
@@ -296,8 +293,7 @@ fn put_ttl(ttl_ms: u64) -> Proposal {
 /// Starts the TTL clock and sets a key for a minute. Returns its lease.
 async fn start_countdown(cluster: &Cluster) -> LeaseId {
     let group = cluster.group(cluster.leader().await);
-    let start = ExtendedProposal { session: None, command: ExtendedCommand::StartTtlClock };
-    group.propose_extended(start, &Capabilities::supported()).await.unwrap();
+    group.propose_one(InternalCommand::StartTtlClock.into()).await.unwrap();
     LeaseId::private(write(&group, put_ttl(60_000)).await.unwrap().revision, 0)
 }
 
@@ -345,16 +341,4 @@ async fn a_new_leader_continues_a_ttl_and_honors_its_renewal() {
         );
     })
     .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn nothing_new_is_logged_before_the_upgrade_is_finished() {
-    let cluster = Cluster::new(1, options()).await;
-    let proposals = vec![put_ttl(KeyTtl::Until(1).encode()), put_ttl(60_000)];
-    let results = cluster.group(1).propose(proposals).await;
-    assert!(results[0].as_ref().unwrap_err().to_string().contains("finish the upgrade"));
-    assert!(matches!(results[1], Ok(Reply::Transaction(_))));
-    let end = cluster.end(1);
-    runtime::sleep(Duration::from_secs(3)).await;
-    assert_eq!(cluster.end(1), end);
 }

@@ -12,7 +12,7 @@ mod wire;
 mod appends;
 mod basics;
 mod batching;
-mod extended;
+mod internal;
 mod failover;
 mod faults;
 mod flow;

@@ -12,10 +12,10 @@ mod commit;
 mod conflicts;
 mod delete_budget;
 mod etcd;
-mod extended;
+mod internal;
 mod leases;
 mod load;
-mod log_batch;
+pub mod log_batch;
 mod merged_scan;
 mod overlay;
 mod pins;
@@ -24,12 +24,10 @@ mod sessions;
 mod transaction;
 
 use aspen_core::{
-    Command, Proposal, ProposalBatch, Rejection, Reply, Revision, SessionStamp, runtime,
+    Command, Proposal, ProposalBatch, Rejection, Reply, Revision, runtime,
 };
 
 pub use commit::validate;
-pub use extended::{ExtendedCommand, ExtendedProposal};
-pub use log_batch::LogBatch;
 pub(super) use results::reply_len_bytes;
 
 use super::transactions::RangeLimit;
@@ -51,45 +49,21 @@ pub fn apply_batch<T: Tables + ?Sized>(
     Ok(replies)
 }
 
-/// The same for an entry that may carry extended commands.
-///
-/// # Errors
-/// When the tables fail; see the module's documentation.
-pub fn apply_log_batch<T: Tables + ?Sized>(
-    tables: &mut T,
-    LogBatch { batch, extended }: LogBatch,
-) -> Result<Vec<Reply>, StateError> {
-    let mut replies = apply_batch(tables, batch)?;
-    for ExtendedProposal { session, command } in extended.0 {
-        replies.push(apply_once(tables, session, |tables| extended::apply(tables, command))?);
-    }
-    Ok(replies)
-}
-
+/// Applies a command, unless its session already has a reply for this stamp.
 fn apply_proposal<T: Tables + ?Sized>(
     tables: &mut T,
     Proposal { session, command }: Proposal,
 ) -> Result<Reply, StateError> {
-    if session.is_some()
-        && runtime::planted("retry-sent-on")
+    let Some(stamp) = session else { return apply_command(tables, command, RangeLimit::Ranges) };
+    if runtime::planted("retry-sent-on")
         && let Some(reply) = load::refuse(tables.group(), &command)
     {
         return Ok(reply);
     }
-    apply_once(tables, session, |tables| apply_command(tables, command, RangeLimit::Ranges))
-}
-
-/// Runs `apply`, unless the session already has a reply for this stamp.
-fn apply_once<T: Tables + ?Sized>(
-    tables: &mut T,
-    session: Option<SessionStamp>,
-    apply: impl FnOnce(&mut T) -> Result<Reply, StateError>,
-) -> Result<Reply, StateError> {
-    let Some(stamp) = session else { return apply(tables) };
     if let Some(reply) = sessions::admit(tables.group_mut(), stamp) {
         return Ok(reply);
     }
-    let reply = apply(tables)?;
+    let reply = apply_command(tables, command, RangeLimit::Ranges)?;
     // A shard that was closed may be opened again: then the same attempt may succeed.
     if reply != Reply::Rejected(Rejection::Moving) {
         sessions::remember(tables.group_mut(), stamp, &reply);
@@ -122,6 +96,7 @@ fn apply_command<T: Tables + ?Sized>(
         }
         Command::Commit(step) => commit::apply(tables, step, rule),
         Command::Load(step) => load::apply(tables, step),
+        Command::Internal(command) => internal::apply(tables, *command),
     }
 }
 

@@ -39,7 +39,7 @@ pub struct Entry {
 pub enum EntryPayload {
     /// Nothing: a new leader's first entry.
     Blank,
-    /// An encoded [`super::apply::LogBatch`]: mostly just an [`aspen_core::ProposalBatch`].
+    /// An [`aspen_core::ProposalBatch`], encoded as by [`super::apply::log_batch`].
     Batch(Bytes),
     /// The group's membership from here on, encoded by consensus.
     Membership(Bytes),

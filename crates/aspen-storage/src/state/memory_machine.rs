@@ -16,7 +16,7 @@ use async_trait::async_trait;
 pub use disk::MemoryDisk;
 use disk::{DiskHandle, DiskState};
 
-use super::apply::{self, LogBatch, apply_log_batch};
+use super::apply::{self, apply_batch, log_batch};
 use super::sqlite::Versions;
 use super::{
     AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
@@ -72,9 +72,9 @@ fn apply_entry(state: &mut DiskState, entry: Entry) -> Result<Vec<Reply>, StateE
     let replies = match entry.payload {
         EntryPayload::Blank => Vec::new(),
         EntryPayload::Batch(bytes) => {
-            let batch = LogBatch::decode(&bytes)
+            let batch = log_batch::decode(&bytes)
                 .map_err(|error| StateError::Corrupt(format!("log entry: {error}")))?;
-            apply_log_batch(&mut state.tables, batch)?
+            apply_batch(&mut state.tables, batch)?
         }
         EntryPayload::Membership(bytes) => {
             state.applied.membership = Some((entry.position.clone(), bytes));

@@ -319,6 +319,7 @@ impl Model {
             Command::RevokeLease { lease } => self.store.revoke_lease(*lease),
             Command::ExpireLeases { leases } => self.store.expire_leases(leases),
             Command::PinRevision { lease, revision } => self.store.pin_revision(*lease, *revision),
+            Command::Internal(_) => unreachable!("the generator makes no internal commands"),
             Command::Commit(step) => self.store.execute_step(step, self.clock_ms),
             Command::Load(step) => {
                 let before = self.store.revision();

@@ -1,6 +1,5 @@
 //! The node's part in commits that write no log entry in the shards that they only read.
 
-use aspen_core::capability::Capability;
 use aspen_core::request::RequestError;
 use aspen_core::request::commit::ValidateNow;
 use aspen_core::{Caller, ClientRequest, ClientResponse, InvalidRequest, ReadError, Validation};
@@ -17,11 +16,6 @@ pub(crate) async fn validate_now(
 ) -> Result<Option<Validation>, RequestError> {
     if group.shard_id().is_none() {
         return Err(ReadError::from(InvalidRequest::new("group: expected a shard")).into());
-    }
-    let needed = Capability::UNLOGGED_READS;
-    if !core.registry().enabled.contains(needed) {
-        let detail = format!("`{needed}` is not enabled until the upgrade is finished");
-        return Err(RequestError::not_enabled(detail));
     }
     let mut checks = BatchChecks::new(core, caller);
     let checked = checks.check(0, ClientRequest::Validate { group, reads });

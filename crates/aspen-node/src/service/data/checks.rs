@@ -43,16 +43,12 @@ pub(crate) fn allows_read(core: &Core, group: &Group, request: &ReadRequest) -> 
 #[cfg(feature = "etcd")]
 pub(crate) fn etcd_replica(core: &Core) -> Result<Arc<Group>, ReadError> {
     use aspen_core::GroupId;
-    use aspen_core::capability::Capability;
 
     require_member(core)?;
     let problem = match core.host.group(GroupId::ETCD) {
         Some(group) if !group.is_disputed() => return Ok(group),
         Some(_) => "the replicas of the etcd keyspace differ; see `aspen doctor`",
-        None if core.registry().enabled.contains(Capability::ETCD_KEYSPACE) => {
-            "this node's replica of the etcd keyspace is being created or rebuilt"
-        }
-        None => "the etcd keyspace is not enabled; see `aspen cluster upgrade status`",
+        None => "this node's replica of the etcd keyspace is being created or rebuilt",
     };
     Err(ReadError::Unavailable(problem.to_owned()))
 }

@@ -33,8 +33,8 @@ fn check_grant(leases: &LeaseTable, lease: LeaseId, ttl_ms: u64) -> Result<(), R
     }
 }
 
-/// Rejects a tagged TTL exactly as older versions do, until the TTL clock proves that no replica
-/// runs one. An older leader proposes such a command unchecked.
+/// Rejects a tagged TTL in a group without a TTL clock. Stored logs may hold such a command, and it
+/// must keep its reply.
 pub(super) fn refuse_tagged_ttl(group: &GroupState, command: &Command) -> Option<Reply> {
     let ttl_ms = command.tagged_ttl().filter(|_| !group.leases.has_ttl_clock())?;
     Some(Reply::Rejected(validate_ttl(ttl_ms).err()?.into()))

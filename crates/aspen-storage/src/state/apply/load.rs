@@ -7,7 +7,7 @@
 mod hand_over;
 
 use aspen_core::{
-    Access, Command, CommitStep, Key, KeyRange, LEASE_TTL_MS_MAX, LeaseGrant, LeaseId, LoadEntry,
+    Access, Command, CommitStep, InternalCommand, Key, KeyRange, LEASE_TTL_MS_MAX, LeaseGrant, LeaseId, LoadEntry,
     LoadId, LoadStep, LockMode, Rejection, Reply, Revision, Span, runtime, wording,
 };
 
@@ -34,11 +34,25 @@ pub(super) fn refuse(group: &GroupState, command: &Command) -> Option<Reply> {
         | Command::GrantLease { .. }
         | Command::RevokeLease { .. }
         | Command::PinRevision { .. } => Some(closed(mark)),
+        Command::Internal(command) => match &**command {
+            InternalCommand::UseLeaseReserve(command) => refuse(group, command),
+            InternalCommand::Digest { .. }
+            | InternalCommand::Dispute { .. }
+            | InternalCommand::StartTtlClock
+            | InternalCommand::TtlCheckpoint { .. }
+            | InternalCommand::StartTtls { .. } => None,
+            InternalCommand::Barrier
+            | InternalCommand::Etcd(_)
+            | InternalCommand::EtcdLargeDelete(_)
+            | InternalCommand::EtcdDefragment(_)
+            | InternalCommand::DecidePrepared { .. }
+            | InternalCommand::LockRanges(_) => Some(closed(mark)),
+        },
     }
 }
 
 /// Returns the rejection of a write to a shard that `mark` has closed.
-pub(super) fn closed(mark: LeaseId) -> Reply {
+fn closed(mark: LeaseId) -> Reply {
     Reply::Rejected(match LoadId::resize_number(mark) {
         Some(_) => Rejection::Moving,
         None => wording::restoring(),

@@ -1,110 +1,129 @@
-//! The payload of a log entry, with its extended commands.
+//! The encoding of a log entry's proposals.
+//!
+//! The bytes are those of a [`ProposalBatch`] without its internal commands. If there are any, they
+//! follow as a *trailer*, and are applied after the others.
 
 use aspen_core::codec::bounded::bounded_by;
 use aspen_core::codec::{self, CodecError};
-use aspen_core::{BATCH_PROPOSALS_MAX, ProposalBatch};
+use aspen_core::{
+    BATCH_PROPOSALS_MAX, Command, InternalCommand, Proposal, ProposalBatch, SessionStamp,
+};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{ExtendedCommand, ExtendedProposal};
-
 bounded_by!(proposals_bound, BATCH_PROPOSALS_MAX);
 
-/// A [`ProposalBatch`], followed by the extended proposals if there are any.
-///
-/// Without them the bytes are those of the batch alone, which every release reads.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogBatch {
-    pub(crate) batch: ProposalBatch,
-    pub(crate) extended: Trailer,
+#[derive(Serialize, Deserialize)]
+struct Trailer(#[serde(with = "proposals_bound")] Vec<TrailerItem>);
+
+type TrailerItem = (Option<SessionStamp>, Box<InternalCommand>);
+
+/// The parts of an entry, in the order in which they are applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Section {
+    /// The commands that clients can send.
+    Ordinary,
+    /// The internal commands, except for disputes.
+    Internal,
+    /// Replicas look for a dispute only at the very end of an entry.
+    Dispute,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Trailer(#[serde(with = "proposals_bound")] pub(crate) Vec<ExtendedProposal>);
-
-impl LogBatch {
-    /// Creates a payload. The `extended` proposals are applied and answered after the others.
-    pub fn new(batch: ProposalBatch, extended: Vec<ExtendedProposal>) -> Self {
-        Self { batch, extended: Trailer(extended) }
-    }
-
-    /// Returns the leader's wall clock when it proposed the entry, in Unix milliseconds.
-    pub fn time_ms(&self) -> u64 {
-        self.batch.time_ms
-    }
-
-    /// Returns the extended proposals.
-    pub fn extended(&self) -> &[ExtendedProposal] {
-        &self.extended.0
-    }
-
-    /// Returns whether the dispute is open, if an encoded payload ends with
-    /// [`ExtendedCommand::Dispute`].
-    pub fn dispute_in(bytes: &[u8]) -> Option<bool> {
-        // This runs for every entry, so only one that ends with the command's bytes is decoded.
-        let [.., 2, 0 | 1] = bytes else { return None };
-        match Self::decode(bytes).ok()?.extended().last()?.command {
-            ExtendedCommand::Dispute { is_open } => Some(is_open),
-            _ => None,
+impl Section {
+    /// Returns the section of a proposal.
+    pub fn of(proposal: &Proposal) -> Self {
+        match proposal.command.internal() {
+            None => Self::Ordinary,
+            Some(InternalCommand::Dispute { .. }) => Self::Dispute,
+            Some(_) => Self::Internal,
         }
     }
+}
 
-    /// Encodes the payload.
-    ///
-    /// # Errors
-    /// If it exceeds a limit.
-    pub fn encode(&self) -> Result<Bytes, CodecError> {
-        if self.extended.0.is_empty() {
-            return codec::encode(&self.batch);
-        }
-        codec::encode(&(&self.batch, &self.extended))
+/// Encodes a batch. Its proposals will be applied and answered by [`Section`], and within each in
+/// their given order.
+///
+/// # Errors
+/// If it exceeds a limit.
+pub fn encode(mut batch: ProposalBatch) -> Result<Bytes, CodecError> {
+    batch.proposals.sort_by_key(Section::of);
+    let end = batch.proposals.partition_point(|it| Section::of(it) == Section::Ordinary);
+    let item = |Proposal { session, command }| match command {
+        Command::Internal(command) => Some((session, command)),
+        _ => None,
+    };
+    let trailer = Trailer(batch.proposals.drain(end..).filter_map(item).collect());
+    if trailer.0.is_empty() { codec::encode(&batch) } else { codec::encode(&(batch, trailer)) }
+}
+
+/// Decodes a batch, with its proposals in the order in which they are applied.
+///
+/// # Errors
+/// If it is malformed, or contains a command of a later release.
+pub fn decode(bytes: &[u8]) -> Result<ProposalBatch, CodecError> {
+    let (mut batch, rest): (ProposalBatch, _) = codec::decode_prefix(bytes)?;
+    if !rest.is_empty() {
+        let Trailer(items) = codec::decode(rest)?;
+        let proposal =
+            |(session, command)| Proposal { session, command: Command::Internal(command) };
+        batch.proposals.extend(items.into_iter().map(proposal));
     }
+    Ok(batch)
+}
 
-    /// Decodes a payload.
-    ///
-    /// # Errors
-    /// If it is malformed, or contains a command of a later release.
-    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let (batch, rest) = codec::decode_prefix(bytes)?;
-        let extended = if rest.is_empty() { Trailer::default() } else { codec::decode(rest)? };
-        Ok(Self { batch, extended })
+/// Returns whether the dispute is open, if an encoded batch ends with [`InternalCommand::Dispute`].
+pub fn dispute_in(bytes: &[u8]) -> Option<bool> {
+    // This runs for every entry, so only one that ends with the command's bytes is decoded.
+    let [.., 2, 0 | 1] = bytes else { return None };
+    match decode(bytes).ok()?.proposals.last()?.command.internal()? {
+        InternalCommand::Dispute { is_open } => Some(*is_open),
+        _ => None,
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
+    use aspen_core::{ClientId, Revision};
+
     use super::*;
 
-    #[test]
-    fn the_bytes_are_pinned_and_unchanged_without_extended_commands() {
-        let batch = ProposalBatch { time_ms: 7, proposals: Vec::new() };
-        let plain = LogBatch::new(batch.clone(), Vec::new());
-        assert_eq!(plain.encode().unwrap(), codec::encode(&batch).unwrap());
-        assert_eq!(LogBatch::decode(&[7, 0]).unwrap(), plain);
+    fn batch(proposals: &[&Proposal]) -> ProposalBatch {
+        ProposalBatch { time_ms: 7, proposals: proposals.iter().copied().cloned().collect() }
+    }
 
-        let barrier = ExtendedProposal { session: None, command: ExtendedCommand::Barrier };
-        let extended = LogBatch::new(batch, vec![barrier]);
-        assert_eq!(extended.encode().unwrap(), [7, 0, 1, 0, 0][..]);
-        assert_eq!(LogBatch::decode(&[7, 0, 1, 0, 0]).unwrap(), extended);
+    #[test]
+    fn the_bytes_and_the_order_are_pinned() {
+        let command = Command::Compact { horizon: Revision::new(5) };
+        let compact = Proposal { session: None, command };
+        let plain = [7, 1, 0, 2, 5];
+        assert_eq!(encode(batch(&[&compact])).unwrap(), plain[..]);
+        assert_eq!(decode(&plain).unwrap(), batch(&[&compact]));
+
+        let stamp = SessionStamp { client: ClientId::new([9; 16]), sequence: 3, settled_below: 4 };
+        let barrier = Proposal { session: Some(stamp), command: InternalCommand::Barrier.into() };
+        let digest = InternalCommand::Digest { round: 6 }.into();
+        let dispute = InternalCommand::Dispute { is_open: true }.into();
+        let trailer = [&[3, 0, 1, 6, 1][..], &[9; 16], &[3, 4, 0, 0, 2, 1]].concat();
+        let bytes = encode(batch(&[&dispute, &digest, &compact, &barrier])).unwrap();
+        assert_eq!(bytes, [&plain[..], &trailer].concat());
+        assert_eq!(decode(&bytes).unwrap(), batch(&[&compact, &digest, &barrier, &dispute]));
     }
 
     #[test]
     fn a_dispute_is_found_and_similar_bytes_are_not_taken_for_one() {
         for is_open in [false, true] {
-            let command = ExtendedCommand::Dispute { is_open };
-            let extended = vec![ExtendedProposal { session: None, command }];
-            let bytes = LogBatch::new(ProposalBatch::default(), extended).encode().unwrap();
-            assert_eq!(LogBatch::dispute_in(&bytes), Some(is_open));
+            let bytes = encode(batch(&[&InternalCommand::Dispute { is_open }.into()])).unwrap();
+            assert_eq!(dispute_in(&bytes), Some(is_open));
         }
         let plain = ProposalBatch { time_ms: 2, proposals: Vec::new() };
-        assert_eq!(LogBatch::dispute_in(&codec::encode(&plain).unwrap()), None);
+        assert_eq!(dispute_in(&codec::encode(&plain).unwrap()), None);
     }
 
     /// Skipping a command would make the replica diverge from the others.
     #[test]
     fn a_command_that_a_version_does_not_know_fails_to_decode() {
-        LogBatch::decode(&[7, 0, 1, 0, 200]).unwrap_err();
+        decode(&[7, 0, 1, 0, 200]).unwrap_err();
         codec::decode::<ProposalBatch>(&[7, 0, 1, 0, 0]).unwrap_err();
     }
 }

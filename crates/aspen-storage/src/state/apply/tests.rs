@@ -1,10 +1,9 @@
 //! Tests of transactions and compaction.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use aspen_core::capability::Capabilities;
 use aspen_core::etcd::{EtcdCommand, Keys, Step};
 use aspen_core::{
-    ClientId, Compare, Conflict, DELETE_RANGE_KEYS_MAX, Key, KeyRange, Operation, OperationResult,
+    ClientId, Compare, Conflict, DELETE_RANGE_KEYS_MAX, InternalCommand, Key, KeyRange, Operation, OperationResult,
     ReadConflict, Rejection, SCAN_RESULTS_MAX, SessionStamp, Transaction, TransactionOutcome,
     Value, WriteCommand,
 };
@@ -264,13 +263,14 @@ fn a_transaction_may_delete_a_bounded_range() {
 }
 
 #[test]
-fn etcd_deletes_more_only_once_every_replica_can() {
+fn only_the_large_delete_of_etcd_deletes_more() {
     let mut tables = MemoryTables::new();
     fill(&mut tables, DELETE_RANGE_KEYS_MAX, 0);
     operations(&mut tables, vec![put("a")]);
-    for (enabled, left) in [(Capabilities::default(), 1), (Capabilities::supported(), 0)] {
-        let whole = EtcdCommand::Txn(vec![Step::Delete(Keys::Range(KeyRange::all()))]);
-        extended::apply(&mut tables, ExtendedCommand::etcd(whole, &enabled)).unwrap();
+    let whole = || EtcdCommand::Txn(vec![Step::Delete(Keys::Range(KeyRange::all()))]);
+    for (command, left) in [(InternalCommand::Etcd(whole()), 1), (InternalCommand::etcd(whole()), 0)]
+    {
+        propose(&mut tables, 0, None, command.into());
         assert_eq!(tables.scan_latest(&KeyRange::all(), 1).unwrap().len(), left);
     }
 }
@@ -288,15 +288,26 @@ fn unstamped_commands_need_no_session() {
 }
 
 #[test]
-fn slow_only_the_extended_command_uses_the_reserve_of_leases() {
+fn slow_only_the_internal_command_uses_the_reserve_of_leases() {
     let (mut tables, limit) = (MemoryTables::new(), aspen_core::LEASE_COUNT_MAX as u64);
     (1..=limit).for_each(|id| tables.group_mut().leases.grant(aspen_core::LeaseId::new(id), 1_000));
     let grant = |id| Command::GrantLease { lease: aspen_core::LeaseId::new(id), ttl_ms: 1_000 };
     let full = Reply::Rejected(Rejection::TooManyLeases { limit });
     assert_eq!(propose(&mut tables, 0, None, grant(limit + 1)), full);
-    let command = ExtendedCommand::UseLeaseReserve(grant(limit + 1));
+    let command = InternalCommand::UseLeaseReserve(grant(limit + 1));
     assert_eq!(aspen_core::codec::encode(&command).unwrap()[0], 10);
-    let reply = extended::apply(&mut tables, command).unwrap();
+    let reply = propose(&mut tables, 0, None, command.into());
     assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
     assert_eq!(propose(&mut tables, 0, None, grant(limit + 2)), full);
+}
+
+#[test]
+fn a_closed_shard_refuses_a_command_from_the_reserve_before_it_checks_its_ttl() {
+    let (mut tables, ttl_ms) = (MemoryTables::new(), aspen_core::expiry::KeyTtl::Until(1).encode());
+    let success = vec![Operation::PutTtl { key: key("a"), value: value("v"), ttl_ms }];
+    let write = Command::Transaction(Transaction { success, ..Transaction::default() });
+    let close = aspen_core::LoadStep::Close { load: aspen_core::LoadId::of_resize(1) };
+    propose(&mut tables, 0, None, Command::Load(close));
+    let reply = propose(&mut tables, 0, None, InternalCommand::UseLeaseReserve(write).into());
+    assert_eq!(reply, Reply::Rejected(Rejection::Moving));
 }

@@ -2,14 +2,13 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use aspen_core::{
-    Command, KeyRange, LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, OperationResult, ReadConflict, Revision,
+    Command, InternalCommand, KeyRange, LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, OperationResult, ReadConflict, Revision,
     Transaction, TransactionOutcome, Value,
 };
 
 use super::*;
 use crate::state::MemoryTables;
 use crate::state::apply::tests::{key, propose, put};
-use crate::state::apply::{ExtendedCommand, extended};
 
 const LEASE: LeaseId = LeaseId::new(7);
 
@@ -192,7 +191,7 @@ fn expires_at_is_rejected_as_by_older_replicas_until_the_clock_starts() {
     let put = || vec![Operation::PutTtl { key: key("a"), value: Value::default(), ttl_ms }];
     let older = Reply::Rejected(validate_ttl(ttl_ms).unwrap_err().into());
     assert_eq!(write(&mut tables, put()), older);
-    extended::apply(&mut tables, ExtendedCommand::StartTtlClock).unwrap();
+    run(&mut tables, InternalCommand::StartTtlClock.into());
     run(&mut tables, Command::RevokeLease { lease: LeaseId::TTL_CLOCK });
     assert!(outcome(write(&mut tables, put())).succeeded);
 }
@@ -201,10 +200,10 @@ fn expires_at_is_rejected_as_by_older_replicas_until_the_clock_starts() {
 fn checkpoints_and_their_rows_are_pinned() {
     let (mut tables, own) = (MemoryTables::new(), LeaseId::private(Revision::new(1), 0));
     write(&mut tables, vec![with_ttl("a")]);
-    let checkpoint = ExtendedCommand::TtlCheckpoint { clock_ms: 5, deadlines: vec![(own, 9)] };
-    let bytes = aspen_core::codec::encode(&(ExtendedCommand::StartTtlClock, &checkpoint)).unwrap();
+    let checkpoint = InternalCommand::TtlCheckpoint { clock_ms: 5, deadlines: vec![(own, 9)] };
+    let bytes = aspen_core::codec::encode(&(InternalCommand::StartTtlClock, &checkpoint)).unwrap();
     assert_eq!(bytes[..], [7, 8, 5, 1, 0xfd, 0, 0x40, 0, 0, 0, 0, 0, 0x80, 9]);
-    extended::apply(&mut tables, checkpoint).unwrap();
+    run(&mut tables, checkpoint.into());
     let (leases, bit) = (tables.group().leases.iter(), 1 << 63);
     let rows = leases.map(|(id, lease)| (id.get(), lease.terms.grant, lease.terms.ttl_ms));
     assert_eq!(Vec::from_iter(rows), [(bit | 0x3fff, bit, 5), (own.get(), bit | 9, 5_000)]);
@@ -215,10 +214,10 @@ fn a_ttl_starts_once_and_is_exported_as_the_time_of_its_end() {
     let (mut tables, own) = (MemoryTables::new(), LeaseId::private(Revision::new(1), 0));
     write(&mut tables, vec![with_ttl("a")]);
     assert_eq!(tables.group().leases.exported_ttl_ms(own), Some(5_000));
-    let start = |clock_ms| ExtendedCommand::StartTtls { clock_ms, unix_ms: 100 + clock_ms };
+    let start = |clock_ms| InternalCommand::StartTtls { clock_ms, unix_ms: 100 + clock_ms };
     assert_eq!(aspen_core::codec::encode(&start(5)).unwrap()[..], [11, 5, 105]);
     for clock_ms in [5, 3_000] {
-        extended::apply(&mut tables, start(clock_ms)).unwrap();
+        run(&mut tables, start(clock_ms).into());
     }
     let until = aspen_core::expiry::KeyTtl::Until(105 + 5_000 + 1).encode();
     assert_eq!(tables.group().leases.exported_ttl_ms(own), Some(until));

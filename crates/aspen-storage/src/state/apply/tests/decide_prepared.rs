@@ -24,8 +24,8 @@ fn log(tables: &mut MemoryTables, step: CommitStep) -> Reply {
     let Some((id, coordinator, participants)) = step.decides_prepared() else {
         return propose(tables, 0, None, Command::Commit(step));
     };
-    extended::apply(tables, ExtendedCommand::DecidePrepared { id, coordinator, participants })
-        .unwrap()
+    let command = InternalCommand::DecidePrepared { id, coordinator, participants };
+    propose(tables, 0, None, command.into())
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn only_a_transaction_above_the_floor_commits() {
 #[test]
 fn the_command_is_pinned_and_an_ordinary_decide_keeps_its_meaning() {
     let command =
-        ExtendedCommand::DecidePrepared { id: ID, coordinator: HERE, participants: vec![OTHER] };
+        InternalCommand::DecidePrepared { id: ID, coordinator: HERE, participants: vec![OTHER] };
     assert_eq!(codec::encode(&command).unwrap(), [&[6, 5][..], &[9; 16], &[1, 1, 2]].concat());
     let mut tables = MemoryTables::new();
     log(&mut tables, prepare());
@@ -86,7 +86,7 @@ fn a_participant_does_not_decide() {
 }
 
 #[test]
-fn only_the_extended_prepare_locks_any_number_of_ranges() {
+fn only_the_internal_prepare_locks_any_number_of_ranges() {
     let scan = |number| Operation::Scan { range: KeyRange::prefix(format!("{number}/")), limit: 0 };
     let success = (0..=aspen_core::RANGE_LOCKS_MAX).map(scan).collect();
     let transaction = Transaction { success, ..Transaction::default() };
@@ -95,8 +95,8 @@ fn only_the_extended_prepare_locks_any_number_of_ranges() {
     let reply = propose(&mut tables, 0, None, Command::Commit(step.clone()));
     assert!(matches!(reply, Reply::Rejected(Rejection::Invalid(_))), "{reply:?}");
     let encoded = [vec![9], codec::encode(&step).unwrap().to_vec()].concat();
-    let command = ExtendedCommand::LockRanges(step);
+    let command = InternalCommand::LockRanges(step);
     assert_eq!(codec::encode(&command).unwrap(), encoded);
-    let reply = extended::apply(&mut tables, command).unwrap();
+    let reply = propose(&mut tables, 0, None, command.into());
     assert!(matches!(reply, Reply::Commit(CommitReply::Prepared { .. })), "{reply:?}");
 }

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use aspen_core::access::{KeySet, LeaseOwner};
 use aspen_core::{
-    Access, ClientId, Command, LeaseId, Operation, PartsReply, PartsRequest, ReadConflict, Reply,
+    Access, ClientId, Command, LeaseId, Operation, PartsReply, PartsRequest, ProposalBatch, ReadConflict, Reply,
     Transaction, TransactionId, TransactionPart, Validation, runtime,
 };
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
 use super::tables::HeadTables;
-use crate::state::apply::{self, LogBatch, apply_log_batch};
+use crate::state::apply::{self, apply_batch, log_batch};
 use crate::state::sqlite::body::ended_leases;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::keep_log_on_close;
@@ -120,7 +120,7 @@ impl Applier {
                     let batch = decode(&bytes)?;
                     touch(&mut self.touched, &batch);
                     answers =
-                        apply_log_batch(&mut tables, batch).map_err(|it| core.note_error(it))?;
+                        apply_batch(&mut tables, batch).map_err(|it| core.note_error(it))?;
                 }
             }
             self.applied.position = Some(entry.position);
@@ -366,13 +366,12 @@ pub(crate) fn apply_next(
     result
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> Result<LogBatch, StateError> {
-    LogBatch::decode(bytes).map_err(|error| StateError::Corrupt(format!("log entry: {error}")))
+pub(crate) fn decode(bytes: &[u8]) -> Result<ProposalBatch, StateError> {
+    log_batch::decode(bytes).map_err(|error| StateError::Corrupt(format!("log entry: {error}")))
 }
 
 /// Adds the clients whose sessions a batch may change.
-fn touch(touched: &mut BTreeSet<ClientId>, LogBatch { batch, extended }: &LogBatch) {
-    touched.extend(extended.0.iter().filter_map(|proposal| Some(proposal.session?.client)));
+fn touch(touched: &mut BTreeSet<ClientId>, batch: &ProposalBatch) {
     for proposal in &batch.proposals {
         touched.extend(proposal.session.map(|stamp| stamp.client));
         if let Command::OpenSession { client } = &proposal.command {

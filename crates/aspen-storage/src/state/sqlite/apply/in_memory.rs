@@ -6,13 +6,12 @@
 
 use aspen_core::etcd::{EtcdCommand, Keys, Step};
 use aspen_core::{
-    Command, CommitStep, Key, Operation, Proposal, ReadConflict, Reply, Revision, Transaction,
+    Command, CommitStep, InternalCommand, Key, Operation, Proposal, ReadConflict, Reply, Revision, Transaction,
     runtime,
 };
 use tokio::sync::mpsc;
 
 use super::applier::{self, Applier};
-use crate::state::apply::{ExtendedCommand, LogBatch};
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::flush::flusher::FlushJob;
 use crate::state::sqlite::head::layers::Head;
@@ -45,11 +44,10 @@ fn is_small(core: &StateCore, applier: &Applier, entries: &[Entry]) -> bool {
     if bytes.len() > ENTRY_BYTES_MAX || !applier.is_next(position) {
         return false;
     }
-    let Ok(LogBatch { batch, extended }) = applier::decode(bytes) else { return false };
+    let Ok(batch) = applier::decode(bytes) else { return false };
     let head = core.head.read();
     // If a key is evicted before it is changed, its row is read after all.
-    batch.proposals.len() + extended.0.len() <= PROPOSALS_MAX
-        && extended.0.iter().all(|it| is_known_extended(&head, &it.command))
+    batch.proposals.len() <= PROPOSALS_MAX
         && batch.proposals.iter().all(|it| is_known(&head, applier, it))
 }
 
@@ -59,14 +57,15 @@ fn is_known(head: &Head, applier: &Applier, proposal: &Proposal) -> bool {
         Command::Transaction(transaction) => Some(transaction),
         Command::Commit(CommitStep::Finish { id, commit: true }) => applier.prepared(*id),
         Command::Commit(step) => step.transaction(),
+        Command::Internal(command) => return is_known_internal(head, command),
         _ => return false,
     };
     transaction.is_none_or(|transaction| has_keys_of(head, transaction))
 }
 
-fn is_known_extended(head: &Head, command: &ExtendedCommand) -> bool {
-    let ExtendedCommand::Etcd(EtcdCommand::Txn(steps)) = command else {
-        return matches!(command, ExtendedCommand::StartTtls { .. });
+fn is_known_internal(head: &Head, command: &InternalCommand) -> bool {
+    let InternalCommand::Etcd(EtcdCommand::Txn(steps)) = command else {
+        return matches!(command, InternalCommand::StartTtls { .. });
     };
     let is_known = |keys: &Keys| matches!(keys, Keys::One(key) if has_summary(head, key));
     steps.iter().all(|step| match step {

@@ -4,9 +4,9 @@
 //! would limit a store that is larger than memory to one write per disk read.
 
 use aspen_core::etcd::{EtcdCommand, Keys, Step};
-use aspen_core::{Key, Operation, Transaction};
+use aspen_core::{Command, InternalCommand, Key, Operation, Transaction};
 
-use crate::state::apply::{ExtendedCommand, LogBatch};
+use crate::state::apply::log_batch;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::read::pool::ReadPool;
 use crate::state::{Entry, EntryPayload};
@@ -52,11 +52,10 @@ fn written_keys(entries: &[Entry]) -> Vec<Key> {
         if decoded_bytes > DECODED_BYTES_MAX || keys.len() == PREFETCH_KEYS_MAX {
             break;
         }
-        let Ok(LogBatch { batch, extended }) = LogBatch::decode(bytes) else { break };
-        let ordinary = batch.proposals.iter().filter_map(|proposal| proposal.command.transaction());
-        let locking = extended.0.iter().filter_map(|proposal| proposal.command.transaction());
-        let native = ordinary.chain(locking).flat_map(native_keys);
-        let etcd = extended.0.iter().flat_map(|proposal| etcd_keys(&proposal.command));
+        let Ok(batch) = log_batch::decode(bytes) else { break };
+        let commands = || batch.proposals.iter().map(|proposal| &proposal.command);
+        let native = commands().filter_map(Command::transaction).flat_map(native_keys);
+        let etcd = commands().filter_map(Command::internal).flat_map(etcd_keys);
         keys.extend(native.chain(etcd).take(PREFETCH_KEYS_MAX - keys.len()).cloned());
     }
     keys
@@ -72,9 +71,9 @@ fn native_keys(transaction: &Transaction) -> impl Iterator<Item = &Key> {
     })
 }
 
-fn etcd_keys(command: &ExtendedCommand) -> impl Iterator<Item = &Key> {
+fn etcd_keys(command: &InternalCommand) -> impl Iterator<Item = &Key> {
     let steps = match command {
-        ExtendedCommand::Etcd(EtcdCommand::Txn(steps)) => &steps[..],
+        InternalCommand::Etcd(EtcdCommand::Txn(steps)) => &steps[..],
         _ => &[],
     };
     steps.iter().filter_map(|step| match step {

@@ -1,13 +1,13 @@
 //! Tests of reads during a load.
 
 use aspen_core::{
-    ClientId, Command, KeyRange, KeyValue, LoadEntry, LoadId, LoadStep, Projection, Proposal,
+    ClientId, Command, InternalCommand, KeyRange, KeyValue, LoadEntry, LoadId, LoadStep, Projection, Proposal,
     ProposalBatch, Reply, Revision, ScanRequest, SessionStamp, Value,
 };
 use tokio::sync::oneshot;
 
 use super::support::{entry, key, open};
-use crate::state::apply::{ExtendedCommand, ExtendedProposal, LogBatch};
+use crate::state::apply::log_batch;
 use crate::state::sqlite::read::pool::ReadJob;
 use crate::state::{Entry, EntryPayload, StateError, StateMachine};
 
@@ -68,12 +68,12 @@ async fn loaded_keys_come_together_with_their_revision() {
 
 /// The stored reply of a retry must reach the database, or a restarted replica would differ.
 #[tokio::test]
-async fn an_extended_command_is_refused_by_a_closed_shard_and_its_reply_is_durable() {
+async fn an_internal_command_is_refused_by_a_closed_shard_and_its_reply_is_durable() {
     let (dir, client) = (tempfile::tempdir().unwrap(), ClientId::new([1; 16]));
     let barrier = |index, sequence| {
         let session = Some(SessionStamp { client, sequence, settled_below: 0 });
-        let extended = vec![ExtendedProposal { session, command: ExtendedCommand::Barrier }];
-        let bytes = LogBatch::new(ProposalBatch::default(), extended).encode().unwrap();
+        let proposals = vec![Proposal { session, command: InternalCommand::Barrier.into() }];
+        let bytes = log_batch::encode(ProposalBatch { time_ms: 0, proposals }).unwrap();
         Entry { payload: EntryPayload::Batch(bytes), ..entry(index, Vec::new()) }
     };
     let plain = |index, command| entry(index, vec![Proposal { session: None, command }]);

@@ -1,34 +1,49 @@
-//! Extended commands: gated by their capability, batched with other commands, and applied once.
+//! Internal commands: gated by the upgrade, batched with other commands, and applied once.
 
-use aspen_core::capability::Capabilities;
+use std::assert_matches;
+
 use aspen_core::expiry::KeyTtl;
 use aspen_core::{
-    Applied, ClientId, Command, Key, KeyValue, LeaseId, LoadEntry, LoadId, LoadStep, Proposal,
+    Applied, ClientId, Command, InternalCommand, Key, KeyValue, LeaseId, LoadEntry, LoadId, LoadStep, Proposal,
     Reply, Revision, SessionStamp, Value, WriteError,
 };
 use aspen_raft::Group;
-use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{join, join_all};
 
 use crate::cluster::*;
 
 async fn barrier(group: &Group, session: Option<SessionStamp>) -> Result<Revision, WriteError> {
-    let proposal = ExtendedProposal { session, command: ExtendedCommand::Barrier };
-    match group.propose_extended(proposal, &Capabilities::supported()).await? {
+    match group.propose_one(Proposal { session, command: InternalCommand::Barrier.into() }).await? {
         Reply::Transaction(outcome) if outcome.results.is_empty() => Ok(outcome.revision),
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test]
-async fn a_command_is_not_proposed_before_its_capability_is_enabled() {
+async fn a_new_command_is_refused_alone_until_the_upgrade_is_finished() {
     let cluster = Cluster::new(1, patient()).await;
     cluster.put("k", "v").await;
-    let (group, end) = (cluster.group(1), cluster.end(1));
-    let proposal = ExtendedProposal { session: None, command: ExtendedCommand::Barrier };
-    let error = group.propose_extended(proposal, &Capabilities::default()).await.unwrap_err();
-    assert!(error.to_string().contains("`extended-commands` is not enabled"), "{error}");
-    assert_eq!((error.applied, cluster.end(1)), (Applied::No, end));
+    let start = InternalCommand::StartTtls { clock_ms: 1, unix_ms: 1 };
+    let results = cluster.group(1).propose(vec![start.into(), put("k", "w")]).await;
+    let [Err(error), Ok(Reply::Transaction(_))] = &results[..] else { panic!("{results:?}") };
+    assert!(error.to_string().contains("needs a finished upgrade"), "{error}");
+    assert_eq!(error.applied, Applied::No);
+}
+
+#[tokio::test]
+async fn the_replies_of_one_call_are_in_the_order_of_its_proposals() {
+    let cluster = Cluster::new(1, patient()).await;
+    let before = cluster.put("k", "v").await.revision.get();
+    let dispute = InternalCommand::Dispute { is_open: false }.into();
+    let grant = Command::GrantLease { lease: LeaseId::new(7), ttl_ms: 60_000 };
+    let grant = InternalCommand::UseLeaseReserve(grant).into();
+    let proposals = vec![dispute, put("k", "1"), grant, put("k", "2")];
+    let results = cluster.group(1).propose(proposals).await;
+    let summary = results.into_iter().map(|result| match result.unwrap() {
+        Reply::Transaction(it) => Some((it.revision.get() - before, it.results.len())),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(summary), [Some((2, 0)), Some((1, 1)), None, Some((2, 1))]);
 }
 
 #[tokio::test]
@@ -36,15 +51,13 @@ async fn a_grant_from_the_reserve_gets_a_drawn_id() {
     let cluster = Cluster::new(1, patient()).await;
     cluster.put("k", "v").await;
     let grant = Command::GrantLease { lease: LeaseId::UNCHOSEN, ttl_ms: 60_000 };
-    let proposal =
-        ExtendedProposal { session: None, command: ExtendedCommand::UseLeaseReserve(grant) };
-    let reply = cluster.group(1).propose_extended(proposal, &Capabilities::supported()).await;
-    assert!(matches!(reply, Ok(Reply::LeaseGranted { .. })), "{reply:?}");
+    let reply = cluster.group(1).propose_one(InternalCommand::UseLeaseReserve(grant).into()).await;
+    assert_matches!(reply, Ok(Reply::LeaseGranted { .. }));
 }
 
 /// Without the clock, the shard would reject the TTL for good, and a resize would never end.
 #[tokio::test]
-async fn a_load_from_the_reserve_needs_the_ttl_clock_for_an_aged_ttl() {
+async fn a_load_from_the_reserve_starts_the_ttl_clock_for_an_aged_ttl() {
     let cluster = Cluster::new(1, patient()).await;
     cluster.put("k", "v").await;
     let (key, value, revision) =
@@ -60,11 +73,10 @@ async fn a_load_from_the_reserve_needs_the_ttl_clock_for_an_aged_ttl() {
     let ttl_ms = Some(KeyTtl::Aged { ttl_ms: 60_000, remaining_ms: 30_000 }.encode());
     let entries = vec![LoadEntry::Put { entry, ttl_ms }];
     let step = LoadStep::Add { load: LoadId::new(1), leases: Vec::new(), entries };
-    let command = ExtendedCommand::UseLeaseReserve(Command::Load(step));
-    let proposal = ExtendedProposal { session: None, command };
-    let reply = cluster.group(1).propose_extended(proposal, &Capabilities::supported()).await;
-    // This group has no registry that would let it start the clock.
-    assert!(reply.unwrap_err().to_string().contains("needs `ttl-clock`"));
+    let (group, command) = (cluster.group(1), InternalCommand::UseLeaseReserve(Command::Load(step)));
+    group.propose_one(command.into()).await.unwrap();
+    let leases = group.state().leases().await.unwrap();
+    assert!(leases.iter().any(|(lease, _)| *lease == LeaseId::TTL_CLOCK), "{leases:?}");
 }
 
 /// On one thread, all of the proposals wait for the same entry.
