@@ -34,8 +34,6 @@ mod peer_sink;
 mod running;
 
 pub use bootstrap_options::{Founding, InvalidReplication};
-#[allow(deprecated, reason = "deprecated names stay exported")]
-pub use bootstrap_options::{REPLICATION_DEFAULT, REPLICATIONS};
 pub use composed_node::ComposedNode;
 pub use group_source::{GroupParts, GroupSource};
 pub use links::Links;

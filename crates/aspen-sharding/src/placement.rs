@@ -24,7 +24,6 @@
 
 mod balance;
 mod convergence;
-mod deprecated;
 mod desired_members;
 mod draft;
 mod growth;
@@ -51,11 +50,9 @@ use aspen_core::{NodeId, ShardId};
 use crate::Topology;
 
 pub use convergence::{Blocked, UnderWay};
-#[allow(deprecated, reason = "deprecated names stay exported")]
-pub use deprecated::{MoveWish, NodeSituation, Situation, WishProblem, balance_leaders, founding};
 pub use desired_members::{DesiredMembers, is_exempt, placed_members};
 pub use growth::{GrowthAdvice, dominant_shard, needed_shards};
-pub use leaders::{optimal_leaders, preferred_leaders};
+pub use leaders::optimal_leaders;
 pub use membership::{MembershipStep, MembershipView};
 pub use move_request::{MoveProblem, MoveRequest};
 pub use new_generation::{NewGenerationError, place_new_generation};

@@ -30,10 +30,6 @@ pub mod own_files;
 pub mod state;
 mod sync_mark;
 
-#[doc(hidden)]
-pub use aspen_sql::QueryAccess;
-#[doc(no_inline)]
-pub use aspen_sql::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 pub use early_writeback::start_writeback;
 pub use log::{
     GroupLog, LogCheck, LogDisk, LogError, LogMetrics, LogOptions, LogRecord, LogState,

@@ -22,8 +22,6 @@ mod tables;
 mod transactions;
 mod write_delays;
 
-#[doc(no_inline)]
-pub use aspen_sql::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 pub use changes::{Change, Changes, ChangesRequest};
 pub use error::StateError;
 #[doc(hidden)]

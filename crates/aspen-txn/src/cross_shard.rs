@@ -171,12 +171,6 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         self.coordinator.finisher.flush().await;
     }
 
-    /// The former name of [`CrossShardStore::resolve`].
-    #[deprecated(note = "renamed to `resolve`")]
-    pub async fn settle(&self, shard: ShardId, held: Vec<LockHeld>) -> usize {
-        self.resolve(shard, held).await
-    }
-
     /// Whether there is only one shard.
     fn is_one_shard(&self) -> bool {
         self.resolver.shards().len() == 1

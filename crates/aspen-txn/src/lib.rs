@@ -90,10 +90,6 @@ pub use snapshot::Snapshot;
 pub use snapshot_reads::SnapshotReads;
 pub use transaction::Transaction;
 
-/// The former name of [`aspen_core::Position`].
-#[deprecated(note = "renamed to `aspen_core::Position`")]
-pub type ReadRevision = aspen_core::Position;
-
 /// The examples of the crate's README.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -199,12 +199,6 @@ impl Snapshot {
         self.revision.revision()
     }
 
-    /// The former name of [`Snapshot::position`].
-    #[deprecated(note = "renamed to `position`")]
-    pub fn read_revision(&self) -> &Position {
-        &self.revision
-    }
-
     /// Reads a key.
     ///
     /// # Errors

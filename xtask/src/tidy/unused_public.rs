@@ -9,7 +9,7 @@ use super::tree::Tree;
 use proc_macro2::{TokenStream, TokenTree};
 use std::collections::BTreeMap;
 use syn::visit::{self, Visit};
-use syn::{Attribute, Ident, ImplItemFn, Item, ItemMod, ItemUse, UseName, Visibility};
+use syn::{Ident, ImplItemFn, Item, ItemMod, ItemUse, UseName, Visibility};
 
 /// What is there for programs that depend on Aspen, one name a line.
 const FOR_DEPENDENTS: &str = include_str!("for_dependents.txt");
@@ -69,11 +69,10 @@ impl Definitions {
         self.visit_file(&file);
     }
 
-    fn add(&mut self, name: &Ident, visibility: &Visibility, attributes: &[Attribute]) {
+    fn add(&mut self, name: &Ident, visibility: &Visibility) {
         *self.mentions.entry(name.to_string()).or_default() += 1;
-        let is_deprecated = attributes.iter().any(|it| it.path().is_ident("deprecated"));
         let is_library = self.path.starts_with("crates/") && self.path.contains("/src/");
-        if is_library && !is_deprecated && matches!(visibility, Visibility::Public(_)) {
+        if is_library && matches!(visibility, Visibility::Public(_)) {
             let place = format!("{}:{}", self.path, lines(name).0);
             self.public.insert(name.to_string(), place);
         }
@@ -89,18 +88,18 @@ impl<'ast> Visit<'ast> for Definitions {
 
     fn visit_item(&mut self, item: &'ast Item) {
         match item {
-            Item::Const(item) => self.add(&item.ident, &item.vis, &item.attrs),
-            Item::Enum(item) => self.add(&item.ident, &item.vis, &item.attrs),
-            Item::Fn(item) => self.add(&item.sig.ident, &item.vis, &item.attrs),
-            Item::Struct(item) => self.add(&item.ident, &item.vis, &item.attrs),
-            Item::Trait(item) => self.add(&item.ident, &item.vis, &item.attrs),
+            Item::Const(item) => self.add(&item.ident, &item.vis),
+            Item::Enum(item) => self.add(&item.ident, &item.vis),
+            Item::Fn(item) => self.add(&item.sig.ident, &item.vis),
+            Item::Struct(item) => self.add(&item.ident, &item.vis),
+            Item::Trait(item) => self.add(&item.ident, &item.vis),
             _ => {}
         }
         visit::visit_item(self, item);
     }
 
     fn visit_impl_item_fn(&mut self, item: &'ast ImplItemFn) {
-        self.add(&item.sig.ident, &item.vis, &item.attrs);
+        self.add(&item.sig.ident, &item.vis);
     }
 
     /// An export is no use.
@@ -130,7 +129,6 @@ mod tests {
         assert_eq!(findings(defined, ""), 1);
         assert_eq!(findings(defined, "pub use a::spare;"), 1);
         assert_eq!(findings(defined, "fn b() { a::spare() }"), 0);
-        assert_eq!(findings("#[deprecated] pub fn spare() {}", ""), 0);
         assert_eq!(findings("fn spare() {}", ""), 0);
     }
 }

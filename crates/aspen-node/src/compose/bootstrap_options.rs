@@ -4,23 +4,6 @@ use aspen_core::ErrorKind;
 use aspen_sharding::ShardCount;
 use aspen_sharding::placement::ReplicationFactor;
 
-/// The allowed replication factors.
-#[deprecated(note = "use the constants of `aspen_sharding::placement::ReplicationFactor`")]
-pub const REPLICATIONS: [u8; 3] = [
-    number(ReplicationFactor::ONE),
-    number(ReplicationFactor::THREE),
-    number(ReplicationFactor::FIVE),
-];
-
-/// The replication factor unless something else is chosen.
-#[deprecated(note = "use `aspen_sharding::placement::ReplicationFactor::default`")]
-pub const REPLICATION_DEFAULT: u8 = number(ReplicationFactor::THREE);
-
-/// A factor as configuration has it; it is 5 at most.
-const fn number(replication: ReplicationFactor) -> u8 {
-    replication.get() as u8
-}
-
 /// A number of replicas that is no [`ReplicationFactor`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{replication} replicas; a shard has 1, 3 or 5")]
@@ -63,7 +46,7 @@ impl Founding {
 
     /// The number of nodes that hold each shard.
     pub fn replication(&self) -> u8 {
-        number(self.replication)
+        self.replication.get() as u8
     }
 
     /// The same as a [`ReplicationFactor`].

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::capability::Capability;
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{ClusterController, GroupMetrics, NodeId, ResizePhase};
 use aspen_raft::Group;
 use aspen_sharding::Topology;
-use aspen_sharding::placement::{optimal_leaders, preferred_leaders};
+use aspen_sharding::placement::optimal_leaders;
 
 use crate::core::Core;
 
@@ -75,9 +74,7 @@ fn preferred(core: &Core, group: &Group) -> Option<NodeId> {
     }
     let topology = being_filled(core, group).or_else(|| core.topology())?;
     let placement = topology.shards().iter().find(|placement| placement.group == group.id())?;
-    let is_upgraded = core.registry().enabled.contains(Capability::GROWTH);
-    let leaders = if is_upgraded { optimal_leaders } else { preferred_leaders };
-    let node = *leaders(&topology).get(&placement.shard)?;
+    let node = *optimal_leaders(&topology).get(&placement.shard)?;
     let ready = node != core.node && core.links.peer_online(node);
     (ready && is_ready(&group.metrics(), node)).then_some(node)
 }

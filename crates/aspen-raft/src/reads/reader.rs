@@ -15,7 +15,7 @@ use aspen_core::{
     ReadReply, ReadRequest, Rejection, Revision, SCAN_BYTES_MAX, ScanPage, ScanRequest, SqlError,
     SqlReply, SqlRequest, Validation, runtime,
 };
-use aspen_storage::ShardedSql;
+use aspen_sql::ShardedSql;
 
 use super::{parts, sole_member};
 use crate::leases::clock::LeaseKeeper;

@@ -6,34 +6,24 @@ use aspen_core::{NodeId, ShardId};
 
 use crate::{ShardPlacement, Topology};
 
-/// The replica that should lead each shard, so that no node leads two shards more than another
-/// that could take one of them. It follows from the topology alone, so the leaders of all groups
-/// agree on it without asking each other.
+/// Returns the replica that should lead each shard, as evenly spread as the placement allows. It
+/// follows from the topology alone, so the leaders of all groups agree on it without asking each
+/// other. Nodes that disagreed would hand the lead back and forth.
 ///
 /// A single shard has no preferred leader: there is nothing to spread.
-pub fn preferred_leaders(topology: &Topology) -> BTreeMap<ShardId, NodeId> {
-    choose(topology, |_| ())
-}
-
-/// Like [`preferred_leaders`], but as even as the placement allows. All nodes must use the same one
-/// of the two, or they would hand the lead back and forth.
 pub fn optimal_leaders(topology: &Topology) -> BTreeMap<ShardId, NodeId> {
-    choose(topology, |leaders| leaders.follow_chains())
-}
-
-fn choose(topology: &Topology, improve: fn(&mut Leaders<'_>)) -> BTreeMap<ShardId, NodeId> {
     let shards = topology.shards();
     if shards.len() == 1 {
         return BTreeMap::new();
     }
-    let mut leaders = Leaders::new(shards, |_| None);
+    let mut leaders = Leaders::new(shards);
     leaders.even_out();
-    improve(&mut leaders);
-    leaders.by_shard()
+    leaders.follow_chains();
+    shards.iter().map(|placement| placement.shard).zip(leaders.leaders).collect()
 }
 
 /// A choice of leaders, with how many shards each node leads.
-pub(super) struct Leaders<'a> {
+struct Leaders<'a> {
     shards: &'a [ShardPlacement],
     /// The leader of each of the shards, in their order.
     leaders: Vec<NodeId>,
@@ -41,28 +31,20 @@ pub(super) struct Leaders<'a> {
 }
 
 impl<'a> Leaders<'a> {
-    /// Takes the leaders that `keep` names; the other shards, one by one, go to the replica that
-    /// leads the fewest.
-    pub(super) fn new(
-        shards: &'a [ShardPlacement],
-        keep: impl Fn(&ShardPlacement) -> Option<NodeId>,
-    ) -> Self {
-        let kept: Vec<Option<NodeId>> = shards.iter().map(keep).collect();
+    /// Gives the shards, one by one, to the replica that leads the fewest.
+    fn new(shards: &'a [ShardPlacement]) -> Self {
         let mut loads = BTreeMap::new();
-        kept.iter().flatten().for_each(|node| *loads.entry(*node).or_default() += 1);
-        let choose = |(placement, kept): (&ShardPlacement, Option<NodeId>)| {
-            kept.unwrap_or_else(|| {
-                let node = least_loaded(placement, &loads);
-                *loads.entry(node).or_default() += 1;
-                node
-            })
+        let choose = |placement| {
+            let node = least_loaded(placement, &loads);
+            *loads.entry(node).or_default() += 1;
+            node
         };
-        let leaders = shards.iter().zip(kept).map(choose).collect();
+        let leaders = shards.iter().map(choose).collect();
         Self { shards, leaders, loads }
     }
 
     /// Hands shards over as long as that makes the loads more even.
-    pub(super) fn even_out(&mut self) {
+    fn even_out(&mut self) {
         // The sum of the squares of the loads falls with each, so there is a last one.
         while let Some((place, node)) = self.hand_over() {
             self.set(place, node);
@@ -72,7 +54,7 @@ impl<'a> Leaders<'a> {
     /// Follows chains of handovers from a node to one that leads at least two shards fewer. The
     /// result is an optimal semi-matching (Harvey, Ladner, Lovász and Tamir, "Semi-matchings for
     /// bipartite graphs and load balancing", 2003).
-    pub(super) fn follow_chains(&mut self) {
+    fn follow_chains(&mut self) {
         let replicas = self.shards.iter().flat_map(|placement| &placement.replicas);
         let nodes: BTreeSet<NodeId> = replicas.copied().collect();
         loop {
@@ -102,11 +84,6 @@ impl<'a> Leaders<'a> {
             }
         }
         false
-    }
-
-    pub(super) fn by_shard(&self) -> BTreeMap<ShardId, NodeId> {
-        let shards = self.shards.iter().map(|placement| placement.shard);
-        shards.zip(self.leaders.iter().copied()).collect()
     }
 
     /// How many shards the node leads.

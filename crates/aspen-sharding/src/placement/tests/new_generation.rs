@@ -1,7 +1,5 @@
 //! Placement of the shards of a new generation.
 
-use std::collections::BTreeMap;
-
 use aspen_core::GroupId;
 use proptest::prelude::*;
 
@@ -67,16 +65,6 @@ fn nodes_that_do_not_answer_or_are_draining_get_nothing() {
     known.get_mut(&id(2)).unwrap().liveness = crate::placement::Liveness::Down(TURN);
     let world = World::new(8, known, 3);
     assert_eq!((world.load(id(1)), world.load(id(2)), world.load(id(3))), (0, 0, 8));
-}
-
-#[test]
-#[allow(deprecated, reason = "`founding` keeps its promises")]
-fn the_shards_of_a_new_cluster_are_of_the_first_generation() {
-    use crate::placement::founding;
-    let (count, replication) = (ShardCount::new(4).unwrap(), ReplicationFactor::THREE);
-    let founded = founding(count, &nodes(5, 2), replication).unwrap();
-    assert_eq!(founded, World::new(4, nodes(5, 2), 3).topology);
-    assert!(founding(count, &BTreeMap::new(), replication).is_err());
 }
 
 #[test]

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use aspen_core::{Key, Operation, ShardId, SqlError, SqlReply, SqlRequest, SqlValue, Value};
 use async_trait::async_trait;
+use aspen_sql::ShardedSql;
 use rusqlite::Connection;
 use rusqlite::types::ValueRef;
 
 use super::generator::{Generator, PATTERNS};
 use super::shards::Shards;
 use super::{Queried, ask, line, lines, memory};
-use crate::state::ShardedSql;
 use crate::state::StateMachine;
 
 /// Keys that collations and affinities confuse, with values that name other keys.

@@ -9,6 +9,7 @@ use aspen_core::{
     Consistency, KeyRange, Operation, ReadError, Revision, ScanPage, ScanRequest, ShardId,
     SqlError, SqlReply, SqlRequest,
 };
+use aspen_sql::{QueriedShards, ShardedSql};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::sync::RwLock;
@@ -16,7 +17,7 @@ use tokio::sync::RwLock;
 use super::Queried;
 use crate::state::StateMachine;
 use crate::state::sqlite::tests::support::{entry, open, transaction};
-use crate::state::{QueriedShards, ShardedSql, SqliteStateMachine};
+use crate::state::SqliteStateMachine;
 
 /// A store whose keys belong to shards by their last byte.
 pub(super) struct Shards {
