@@ -2,7 +2,6 @@
 
 mod backup_metrics;
 mod contention_metrics;
-mod deprecated;
 mod disk_checks;
 #[cfg(feature = "etcd")]
 mod etcd_metrics;

@@ -2,7 +2,7 @@
 
 use super::aspen::LOADERS;
 use super::processor::wait_until_quiet;
-use super::subject::NodeMetric::{AppliedEntries, GroupsLed};
+use super::subject::NodeMetric::GroupsLed;
 use super::subject::{Subject, System};
 use super::{BenchRun, Plan};
 use crate::failure::{Failure, Outcome};
@@ -21,12 +21,10 @@ pub(super) fn measure(run: &BenchRun, system: System, plan: Plan<'_>) -> Outcome
     subject.kill(follower)?;
     subject.drive("load", LOADERS)?;
     wait_until_quiet(&subject.pids(), &run.interrupt)?;
-    let target = (1..=load.nodes).filter_map(|node| subject.metric(node, AppliedEntries)).max();
-    let target = target.ok_or_else(|| Failure::new("no node reports its applied index"))?;
 
     let start = Instant::now();
     subject.restart(follower)?;
-    while subject.metric(follower, AppliedEntries) < Some(target) {
+    while subject.has_caught_up(follower) != Some(true) {
         run.interrupt.check()?;
         if start.elapsed() > CATCHES_UP_WITHIN {
             return Err(Failure::new(format!("node {follower} lags after {CATCHES_UP_WITHIN:?}")));

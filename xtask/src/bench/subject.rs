@@ -35,7 +35,6 @@ impl System {
 pub(super) enum NodeMetric {
     LeaderChanges,
     GroupsLed,
-    AppliedEntries,
 }
 
 enum Servers {
@@ -136,18 +135,31 @@ impl<'a> Subject<'a> {
         self.scratch.path()
     }
 
-    /// Adds up a metric over a node's groups. Returns `None` if the node does not answer.
+    /// Reads a node's metric. Returns `None` if the node does not answer.
     pub(super) fn metric(&self, node: u64, metric: NodeMetric) -> Option<u64> {
         let (of_aspen, of_etcd) = match metric {
             NodeMetric::LeaderChanges => {
                 ("aspen_raft_leader_changes_total", "etcd_server_leader_changes_seen_total")
             }
             NodeMetric::GroupsLed => ("aspen_raft_groups_led", "etcd_server_is_leader"),
-            NodeMetric::AppliedEntries => {
-                ("aspen_group_applied_index", "etcd_server_proposals_applied_total")
-            }
         };
         sum_of(if self.system == System::Etcd { of_etcd } else { of_aspen }, &self.scrape(node)?)
+    }
+
+    /// Returns whether a node has applied all that the others have. `None` if one does not answer.
+    pub(super) fn has_caught_up(&self, node: u64) -> Option<bool> {
+        let others = (1..=self.load.nodes).filter(|other| *other != node);
+        let others: Vec<String> = others.map(|other| self.scrape(other)).collect::<Option<_>>()?;
+        let highest = |name: &str| others.iter().filter_map(|text| sum_of(name, text)).max();
+        let own = |name: &str| sum_of(name, &self.scrape(node)?);
+        if self.system == System::Etcd {
+            let applied = "etcd_server_proposals_applied_total";
+            return Some(own(applied)? >= highest(applied)?);
+        }
+        // Only leaders report a lag, so there is none if this node leads every group.
+        let lag = highest(&format!("aspen_raft_follower_lag_entries{{follower=\"{node}\"}}"));
+        let leaderless = highest("aspen_raft_groups_without_leader")?;
+        Some(leaderless + lag.unwrap_or(0) == 0 && own("aspen_raft_unapplied_entries")? == 0)
     }
 
     /// Adds up each of these metrics over all nodes.
@@ -198,10 +210,10 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Leaves out the meta group, which holds none of the keys.
+/// Adds up the series of a metric.
 fn sum_of(name: &str, metrics: &str) -> Option<u64> {
     let samples = metrics.lines().filter_map(|line| line.strip_prefix(name));
-    let samples = samples.filter(|rest| rest.starts_with([' ', '{']) && !rest.contains("\"meta\""));
+    let samples = samples.filter(|rest| rest.starts_with([' ', '{']));
     let values = samples.filter_map(|rest| rest.rsplit_once(' ')?.1.parse::<f64>().ok());
     values.map(|value| value as u64).reduce(|sum, value| sum + value)
 }
@@ -211,8 +223,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_metric_is_added_up_over_the_groups_with_keys() {
-        let text = "# HELP a 1\na{group=\"meta\"} 7\na{group=\"etcd\"} 2\na 1e+06\nab 4\n";
+    fn a_metric_is_added_up_over_its_series() {
+        let text = "# HELP a 1\na{kind=\"x\"} 2\na 1e+06\nab 4\n";
         assert_eq!(["a", "b"].map(|name| sum_of(name, text)), [Some(1_000_002), None]);
     }
 }

@@ -1,4 +1,4 @@
-//! Counts and rates of the writes that each group receives.
+//! Rates of the writes that each group receives.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,12 +54,6 @@ impl ProposalCounters {
         }
     }
 
-    /// How many so far.
-    #[cfg(not(madsim))]
-    pub(crate) fn get(&self, group: GroupId) -> u64 {
-        self.0.read().get(&group).map_or(0, |counter| counter.lock().total)
-    }
-
     /// How many in a second, lately.
     pub(crate) fn per_s(&self, group: GroupId) -> u64 {
         self.0.read().get(&group).map_or(0, |counter| counter.lock().per_s())
@@ -82,6 +76,6 @@ mod tests {
             assert_eq!(counters.per_s(group), per_s as u64);
         }
         runtime::sleep(2 * PERIOD).await;
-        assert_eq!((counters.per_s(group), counters.get(group)), (0, 2_675));
+        assert_eq!(counters.per_s(group), 0);
     }
 }

@@ -12,7 +12,7 @@ use crate::integrity;
 const VERDICTS: [Verdict; 5] =
     [Verdict::Agrees, Verdict::NotCompared, Verdict::Damaged, Verdict::Differs, Verdict::Disputed];
 
-pub(super) fn families(core: &Core) -> [Family; 6] {
+pub(super) fn families(core: &Core) -> [Family; 5] {
     let (status, counts) =
         (integrity::own_status(core), core.integrity.verifications.lock().clone());
     let count = |verdict: Verdict| {
@@ -33,11 +33,6 @@ pub(super) fn families(core: &Core) -> [Family; 6] {
             "aspen_replicas_without_checksums",
             "Replicas whose files have no checksums yet.",
             status.without_checksums.len(),
-        ),
-        Family::gauge(
-            "aspen_replicas_to_migrate",
-            "Replicas whose files are in an older format than the cluster has enabled.",
-            integrity::outdated(core, integrity::format_for(&core.registry().enabled)).len(),
         ),
         Family::gauge(
             "aspen_groups_disputed",

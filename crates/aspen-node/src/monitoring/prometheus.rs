@@ -117,11 +117,6 @@ impl Family {
         Self { name, help: help.to_owned(), values }
     }
 
-    /// The same metric, marked as one that `instead` replaces.
-    pub(crate) fn deprecated(self, instead: &str) -> Self {
-        Self { help: format!("Deprecated, use {instead}. {}", self.help), ..self }
-    }
-
     fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let kind = match self.values {
             Values::Gauges(_) => MetricType::Gauge,
@@ -180,14 +175,14 @@ mod tests {
     fn metrics_have_help_type_and_escaped_labels() {
         let odd = vec![("group", "a\"b\\c".to_owned()), ("node", "1".to_owned())];
         let families = vec![
-            Family::gauge("aspen_disk_used_percent", "Use of the disk.", 7_u64).deprecated("x"),
+            Family::gauge("aspen_w", "W.", 7_u64),
             Family::counters("aspen_x", "X.", [(odd, u64::from(u32::MAX))]),
         ];
         assert_eq!(
             text(families),
-            "# HELP aspen_disk_used_percent Deprecated, use x. Use of the disk.\n\
-             # TYPE aspen_disk_used_percent gauge\n\
-             aspen_disk_used_percent 7\n\
+            "# HELP aspen_w W.\n\
+             # TYPE aspen_w gauge\n\
+             aspen_w 7\n\
              # HELP aspen_x_total X.\n\
              # TYPE aspen_x_total counter\n\
              aspen_x_total{group=\"a\\\"b\\\\c\",node=\"1\"} 4294967295\n"

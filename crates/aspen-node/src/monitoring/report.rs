@@ -8,7 +8,7 @@ use aspen_core::{GroupMetrics, GroupRole, NodeId};
 use serde::Serialize;
 
 use super::http::{Response, Status};
-use super::{Family, deprecated, group_metrics, prometheus};
+use super::{Family, group_metrics, prometheus};
 use crate::core::is_stall;
 use crate::disk_guard::DiskLevel;
 
@@ -65,8 +65,6 @@ pub(crate) struct GroupSample {
     pub(crate) log_conflicts: Vec<(NodeId, String)>,
     /// Bytes of recent changes in memory.
     pub(crate) head_bytes: u64,
-    /// Writes received for it since the process started.
-    pub(crate) proposals: u64,
     /// Leases in force; 0 unless this node leads.
     pub(crate) leases: usize,
     /// Transactions over several shards that hold locks.
@@ -172,8 +170,6 @@ impl Report {
         families.extend(group_metrics::families(&self.groups));
         families.push(self.ailing());
         families.extend(self.node_metrics);
-        families.push(deprecated::disk_family(self.disk_used_percent));
-        families.extend(deprecated::group_families(&self.groups));
         prometheus::text(families)
     }
 }

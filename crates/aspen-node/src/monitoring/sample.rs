@@ -14,7 +14,7 @@ use futures_util::future::{join, join_all};
 use super::disk_checks::DiskChecks;
 use super::http::{Response, Status};
 use super::{
-    Family, GroupSample, Report, contention_metrics, deprecated, integrity_metrics, new_node,
+    Family, GroupSample, Report, contention_metrics, integrity_metrics, new_node,
 };
 use crate::core::Core;
 use crate::disk_guard::DiskUsage;
@@ -89,7 +89,6 @@ impl Monitor {
             hears_majority: group.hears_majority(),
             log_conflicts: group.log_conflicts(),
             head_bytes: group.state().head_bytes() as u64,
-            proposals: core.counters.proposals.get(group.id()),
             leases: group.lease_count().unwrap_or(0),
             prepared_transactions: group.prepared_transactions(),
         };
@@ -207,7 +206,7 @@ impl Monitor {
 
     fn log_metrics(&self) -> Vec<Family> {
         let log = self.log.metrics();
-        let mut families = vec![
+        vec![
             Family::histogram(
                 "aspen_log_sync_duration_seconds",
                 "How long it took to make a batch of log entries durable.",
@@ -216,9 +215,7 @@ impl Monitor {
             Family::counter("aspen_log_entries", "Entries made durable.", log.entries),
             Family::counter("aspen_log_bytes", "Payload made durable.", log.bytes),
             Family::gauge("aspen_log_queue_len", "Writes that wait.", log.queue_len),
-        ];
-        families.extend(deprecated::log_families(&log));
-        families
+        ]
     }
 }
 

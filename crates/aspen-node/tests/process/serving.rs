@@ -81,7 +81,7 @@ async fn process_the_operations_listener_answers() {
     for (path, expected) in [
         ("/health", "\"status\":\"ok\""),
         ("/ready", "\"status\":\"ok\""),
-        ("/metrics", "aspen_group_is_leader{group=\"shard-0\"} 1"),
+        ("/metrics", "\naspen_raft_groups_led 2\n"),
     ] {
         // A node that has just begun to serve may still be applying.
         let answer = answer_until(address, path, "200 OK").await;
