@@ -9,7 +9,7 @@ use aspen_backup::{BackupPlan, Location};
 
 use self::runner::JobRunner;
 use crate::compose::ComposedNode;
-use crate::config::{ConfigError, OpenSettings};
+use crate::config::{Config, ConfigError};
 
 const DESTINATION: &str = "backup_to";
 
@@ -17,14 +17,14 @@ const DESTINATION: &str = "backup_to";
 #[cfg(feature = "s3")]
 const RETRY_FOR: std::time::Duration = std::time::Duration::from_secs(20);
 
-pub(crate) fn validate(settings: &OpenSettings) -> Result<(), ConfigError> {
+pub(crate) fn validate(settings: &Config) -> Result<(), ConfigError> {
     if settings.backup_every_ms < 1_000 {
         return Err(ConfigError::invalid("backup_every_ms", "must be at least 1000"));
     }
     let schedule =
-        |of: &OpenSettings| (of.backup_every_ms, of.backup_keep_ms, of.backup_continuous);
+        |of: &Config| (of.backup_every_ms, of.backup_keep_ms, of.backup_continuous);
     let problem = match settings.backup_to.as_deref() {
-        None if schedule(settings) == schedule(&OpenSettings::default()) => return Ok(()),
+        None if schedule(settings) == schedule(&Config::default()) => return Ok(()),
         None => "is required by the other backup settings",
         Some(url) if url.starts_with("s3://") && !cfg!(feature = "s3") => "needs the `s3` feature",
         Some(to) if to.starts_with("s3://") || to.starts_with('/') => return Ok(()),
@@ -35,7 +35,7 @@ pub(crate) fn validate(settings: &OpenSettings) -> Result<(), ConfigError> {
 
 /// Returns the destination, without contacting it.
 pub(crate) async fn destination(
-    settings: &OpenSettings,
+    settings: &Config,
 ) -> Result<Option<Location>, crate::StartError> {
     let Some(to) = settings.backup_to.clone() else { return Ok(None) };
     #[cfg(feature = "s3")]
@@ -57,7 +57,7 @@ pub(crate) struct BackupJobHandle(Weak<JobRunner>);
 pub(crate) fn start(
     node: &ComposedNode,
     destination: &Location,
-    settings: &OpenSettings,
+    settings: &Config,
 ) -> BackupJobHandle {
     let mut plan = BackupPlan::of_cluster(destination, node.cluster());
     plan.options.keep_ms = Some(settings.backup_keep_ms).filter(|keep_ms| *keep_ms > 0);

@@ -18,9 +18,8 @@ mod values;
 pub use error::ConfigError;
 #[cfg(feature = "program")]
 pub use layers::Layers;
-pub(crate) use settings::OpenSettings;
-pub use settings::{Config, NodeOptions, Setting, settings};
+pub use settings::{Config, Setting, settings};
 #[cfg(feature = "program")]
-use settings::{Kind, OPEN_NAMES, SETTINGS};
+use settings::{Kind, SETTINGS};
 pub(crate) use values::list_items;
 pub use values::{AddressList, DiscoverSetting, LogFormat, PeerList, ReachSetting, SecretText};

@@ -29,7 +29,7 @@
 //! ```
 //!
 //! * [`NodeBuilder`] starts a [`Node`] inside any application. The `aspen-node` binary is a thin
-//!   wrapper around this builder and [`NodeOptions`].
+//!   wrapper around this builder and [`Config`].
 //! * A node owns a data directory. `identity.json` records the node's identity and cluster, and a
 //!   lock keeps other processes out. The remaining files are the log, each group's state, and
 //!   caches.
@@ -111,7 +111,7 @@ mod telemetry;
 pub use config::Layers;
 #[cfg(not(madsim))]
 pub use config::{
-    AddressList, Config, ConfigError, DiscoverSetting, LogFormat, NodeOptions, PeerList,
+    AddressList, Config, ConfigError, DiscoverSetting, LogFormat, PeerList,
     ReachSetting, SecretText, Setting, settings,
 };
 #[cfg(not(madsim))]

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use aspen_core::runtime::worker_threads;
 use aspen_net::Ticket;
-use aspen_node::{Layers, NodeOptions, check_dir, flush_traces, init_cluster};
+use aspen_node::{Config, Layers, check_dir, flush_traces, init_cluster};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::flags::{Command, Flags, program};
@@ -52,7 +52,7 @@ fn run(flags: Flags) -> Result<ExitCode, Failure> {
             Command::Check { dir } => check(dir).await,
             Command::Recover { dir, above, yes } => recover(dir, *above, *yes).await,
             Command::PrintConfig => {
-                print!("{}", options(&flags)?.to_toml()?);
+                print!("{}", config(&flags)?.to_toml()?);
                 Ok(ExitCode::SUCCESS)
             }
             Command::Completions(shell) => {
@@ -66,7 +66,7 @@ fn run(flags: Flags) -> Result<ExitCode, Failure> {
                 clap_mangen::generate_to(program(), dir)?;
                 Ok(ExitCode::SUCCESS)
             }
-            Command::Serve => serve(options(&flags)?).await,
+            Command::Serve => serve(config(&flags)?).await,
         }
     });
     // A blocking call that hangs, on a dead disk for instance, must not keep the process.
@@ -82,7 +82,7 @@ fn raise_open_files_limit() {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
-fn options(flags: &Flags) -> Result<NodeOptions, Failure> {
+fn config(flags: &Flags) -> Result<Config, Failure> {
     let layers = match &flags.config {
         Some(path) => Layers::new().file(path)?,
         None => Layers::new(),
@@ -91,7 +91,7 @@ fn options(flags: &Flags) -> Result<NodeOptions, Failure> {
     let layers = layers.environment(environment())?.texts("flag", settings)?;
     // Logging is not set up yet: its settings are among these.
     layers.warnings().iter().for_each(|warning| eprintln!("aspen-node: {warning}"));
-    Ok(layers.sized_for_machine().build_options()?)
+    Ok(layers.sized_for_machine().build()?)
 }
 
 /// Variables that are not Unicode are not settings of Aspen.

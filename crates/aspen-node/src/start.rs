@@ -32,14 +32,13 @@ use crate::compose::{
     self, ComposedNode, DiskLimits, DiskProbe, GroupSource, Links, OpenNode, PeerSink,
     PlacementSettings, Running, Settings,
 };
-use crate::config::OpenSettings;
 use crate::data_dir::{DataDir, DataDirError, Stage};
 use crate::disk_guard::FileSystemProbe;
 use crate::peers::join::succeeds;
 use crate::retry::RetryTimer;
 use crate::tasks::save_ticket;
 use crate::{
-    Config, NodeBuilder, NodeOptions, StartError, backup_job, monitoring as ops, recovery,
+    Config, NodeBuilder, StartError, backup_job, monitoring as ops, recovery,
 };
 
 pub use init::init_cluster;
@@ -62,7 +61,6 @@ type Network = (Arc<dyn Links>, Arc<dyn Transport>);
 /// failure half way leaves nothing open.
 pub(crate) struct Started {
     config: Config,
-    open: OpenSettings,
     network: NetworkMode,
     dir: DataDir,
     storage: Option<Arc<Storage>>,
@@ -77,17 +75,16 @@ pub(crate) struct Started {
 impl Started {
     /// Checks the configuration and takes the data directory.
     pub(crate) async fn prepare(builder: NodeBuilder) -> Result<Self, StartError> {
-        let NodeBuilder { options: NodeOptions { mut config, open }, network, resumes } = builder;
+        let NodeBuilder { mut config, network, resumes } = builder;
         if matches!(network, NetworkMode::Offline | NetworkMode::Private) {
-            network::prepare_offline(&mut config, &open)?;
+            network::prepare_offline(&mut config)?;
         }
         for warning in config.validate()? {
             tracing::warn!("{warning}");
         }
-        open.validate()?;
         raft_options(&config).validate()?;
         let (path, node) = (config.dir.clone(), NodeId::new(config.id));
-        let replace_lost = open.replace_lost;
+        let replace_lost = config.replace_lost;
         let dir = runtime::spawn_blocking(move || {
             resumes.map_or(Ok(()), |cluster| DataDir::require_member(&path, cluster))?;
             match DataDir::open(&path, node) {
@@ -106,7 +103,6 @@ impl Started {
         }
         Ok(Self {
             config,
-            open,
             network,
             dir,
             storage: None,
@@ -126,25 +122,25 @@ impl Started {
     ) -> Result<ComposedNode, StartError> {
         #[cfg(feature = "etcd")]
         let etcd = etcd::EtcdListeners::bind(
-            &self.open,
+            &self.config,
             self.dir.path(),
             self.config.bootstrap && self.dir.identity().cluster.is_none(),
         )
         .await?;
-        let backup_to = backup_job::destination(&self.open).await?;
-        let memory = NodeMemory::new(self.open.memory_bytes_max, self.config.head_bytes_max);
+        let backup_to = backup_job::destination(&self.config).await?;
+        let memory = NodeMemory::new(self.config.memory_bytes_max, self.config.head_bytes_max);
         let storage = Storage::open(&self.dir, memory).await?;
         let storage = self.storage.insert(Arc::new(storage)).clone();
         let log = storage.log();
         let is_back = self.dir.identity().cluster.is_some();
-        let (links, transport) = match self.open.replace_lost && !is_back {
+        let (links, transport) = match self.config.replace_lost && !is_back {
             true => self.enter_and_open_network(&log).await?,
             false => self.open_network().await?,
         };
         let (node, was_repaired) =
             self.open_node(storage, (links.clone(), transport), probe).await?;
         // After everything that takes time: once a node is admitted, its peers try to reach it.
-        let entry = cluster::enter(&self.config, &self.open, &mut self.dir, &log, &*links).await?;
+        let entry = cluster::enter(&self.config, &mut self.dir, &log, &*links).await?;
         self.net.iter().for_each(|net| net.set_cluster(entry.cluster));
         let node = node.enter(entry).await?;
         node.core().integrity.repairs.fetch_add(was_repaired.into(), Ordering::Relaxed);
@@ -167,7 +163,7 @@ impl Started {
             self.etcd = Some(listeners.serve(&node, &monitor));
         }
         node.start_tasks(files.map(|files| files as Arc<dyn PeerSink>));
-        self.backup = backup_to.map(|to| backup_job::start(&node, &to, &self.open));
+        self.backup = backup_to.map(|to| backup_job::start(&node, &to, &self.config));
         node.start_task(ignored_settings::warn(node.core().clone(), self.config.clone()));
         #[cfg(feature = "discovery")]
         self.net.iter().for_each(|net| discovery::announce(&self.config, net.clone(), &node));
@@ -194,8 +190,8 @@ impl Started {
         let unless_zero = |ms| (ms > 0).then(|| Duration::from_millis(ms));
         let node = node
             .guarded_by(guard)
-            .finish_upgrade_after(unless_zero(self.open.upgrade_finish_after_ms))
-            .verify_every(unless_zero(self.open.verify_every_ms));
+            .finish_upgrade_after(unless_zero(self.config.upgrade_finish_after_ms))
+            .verify_every(unless_zero(self.config.verify_every_ms));
         self.running = Some(node.running());
         Ok((node, was_repaired))
     }
@@ -203,7 +199,7 @@ impl Started {
     /// Enters the cluster first, because the id that it assigns is part of the endpoint.
     async fn enter_and_open_network(&mut self, log: &RedbLogStore) -> Result<Network, StartError> {
         let network = self.open_network().await?;
-        cluster::enter(&self.config, &self.open, &mut self.dir, log, &*network.0).await?;
+        cluster::enter(&self.config, &mut self.dir, log, &*network.0).await?;
         let id = self.dir.identity().node.get();
         if id == self.config.id {
             return Ok(network);
@@ -233,7 +229,7 @@ impl Started {
             return Ok((net.clone(), net.clone()));
         }
         let net =
-            self.net.insert(network::bind(&self.config, &self.open, &self.dir).await?).clone();
+            self.net.insert(network::bind(&self.config, &self.dir).await?).clone();
         #[cfg(feature = "discovery")]
         discovery::start_lookups(&self.config, net.clone()).await?;
         if let NetworkMode::Filtered(firewall) = &self.network {
@@ -255,7 +251,7 @@ impl Started {
         let Some(reason) = storage.damage(group) else { return Ok(false) };
         tracing::error!(%group, reason, "a damaged replica is quarantined");
         let log = storage.log();
-        let entry = cluster::enter(&self.config, &self.open, &mut self.dir, &log, links).await?;
+        let entry = cluster::enter(&self.config, &mut self.dir, &log, links).await?;
         self.net.iter().for_each(|net| net.set_cluster(entry.cluster));
         let nodes = entry.nodes.iter().map(|record| record.id);
         let others: Vec<NodeId> = nodes.filter(|node| *node != self.dir.identity().node).collect();

@@ -7,7 +7,7 @@ use aspen_core::etcd::ETCD_VALUE_BYTES_MAX;
 use aspen_etcd::{AutoCompaction, GatewayOptions};
 use hyper::Uri;
 
-use super::{ConfigError, OpenSettings, list_items};
+use super::{Config, ConfigError, list_items};
 
 pub(crate) const LISTEN: &str = "etcd_listen_client_urls";
 const ADVERTISE: &str = "etcd_advertise_client_urls";
@@ -35,9 +35,9 @@ pub(crate) const EXPOSED: &str = "would let anyone on the network read and write
 
 impl ListenUrl {
     /// Returns whether it may serve only while authentication is enabled.
-    pub(crate) fn is_exposed(&self, open: &OpenSettings) -> bool {
-        let needs_certificate = self.is_tls && open.etcd_trusted_ca_file.is_some();
-        !(self.address.ip().is_loopback() || needs_certificate || open.etcd_allow_unauthenticated)
+    pub(crate) fn is_exposed(&self, config: &Config) -> bool {
+        let needs_certificate = self.is_tls && config.etcd_trusted_ca_file.is_some();
+        !(self.address.ip().is_loopback() || needs_certificate || config.etcd_allow_unauthenticated)
     }
 }
 
@@ -47,22 +47,22 @@ fn require(holds: bool, name: &'static str, detail: &str) -> Result<(), ConfigEr
 
 impl EtcdSettings {
     /// Returns `None` if the gateway is off.
-    pub(crate) fn parse(open: &OpenSettings) -> Result<Option<Self>, ConfigError> {
-        let options = options(open)?;
-        let urls = list_items(open.etcd_listen_client_urls.as_deref().unwrap_or_default());
+    pub(crate) fn parse(config: &Config) -> Result<Option<Self>, ConfigError> {
+        let options = options(config)?;
+        let urls = list_items(config.etcd_listen_client_urls.as_deref().unwrap_or_default());
         let listen = urls.map(listen_url).collect::<Result<Vec<_>, _>>()?;
-        let advertised = open.etcd_advertise_client_urls.as_deref().unwrap_or_default();
+        let advertised = config.etcd_advertise_client_urls.as_deref().unwrap_or_default();
         let check = |url: &str| split(ADVERTISE, url).map(|_| url.trim_end_matches('/').to_owned());
         let advertise = list_items(advertised).map(check).collect::<Result<Vec<_>, _>>()?;
         if listen.is_empty() {
             let detail = "has no effect without `etcd_listen_client_urls`";
             return require(advertise.is_empty(), ADVERTISE, detail).map(|()| None);
         }
-        check_security(open, &listen)?;
+        check_security(config, &listen)?;
         let is_wildcard = listen.iter().any(|url| url.address.ip().is_unspecified());
         let detail = "is required with a wildcard address, because clients connect to these URLs";
         require(!is_wildcard || !advertise.is_empty(), ADVERTISE, detail)?;
-        let name = open.etcd_name.as_deref().unwrap_or_default();
+        let name = config.etcd_name.as_deref().unwrap_or_default();
         for (setting, text) in [(ADVERTISE, advertised), ("etcd_name", name)] {
             require(text.len() <= MEMBER_BYTES_MAX, setting, "must be at most 4096 bytes")?;
         }
@@ -91,41 +91,41 @@ fn listen_url(url: &str) -> Result<ListenUrl, ConfigError> {
     Ok(ListenUrl { address: SocketAddr::new(ip.map_err(invalid)?, port), is_tls })
 }
 
-fn check_security(open: &OpenSettings, listen: &[ListenUrl]) -> Result<(), ConfigError> {
+fn check_security(config: &Config, listen: &[ListenUrl]) -> Result<(), ConfigError> {
     let (has_tls, has_ca) =
-        (listen.iter().any(|it| it.is_tls), open.etcd_trusted_ca_file.is_some());
+        (listen.iter().any(|it| it.is_tls), config.etcd_trusted_ca_file.is_some());
     let unused = "has no effect without an https URL in `etcd_listen_client_urls`";
     let detail = if has_tls { "is required for an https URL" } else { unused };
-    require(open.etcd_cert_file.is_some() == has_tls, "etcd_cert_file", detail)?;
-    require(open.etcd_key_file.is_some() == has_tls, "etcd_key_file", detail)?;
+    require(config.etcd_cert_file.is_some() == has_tls, "etcd_cert_file", detail)?;
+    require(config.etcd_key_file.is_some() == has_tls, "etcd_key_file", detail)?;
     require(has_tls || !has_ca, "etcd_trusted_ca_file", unused)?;
     let detail = "is required with `etcd_client_cert_auth`";
-    require(has_ca || !open.etcd_client_cert_auth, "etcd_trusted_ca_file", detail)
+    require(has_ca || !config.etcd_client_cert_auth, "etcd_trusted_ca_file", detail)
 }
 
-fn options(open: &OpenSettings) -> Result<GatewayOptions, ConfigError> {
+fn options(config: &Config) -> Result<GatewayOptions, ConfigError> {
     let within = |name, value, max| {
         require((1..=max).contains(&value), name, &format!("must be 1 to {max}")).map(|()| value)
     };
     let mut options = GatewayOptions::default();
     options.max_request_bytes =
-        within("etcd_max_request_bytes", open.etcd_max_request_bytes, ETCD_VALUE_BYTES_MAX)?;
-    options.max_txn_ops = within("etcd_max_txn_ops", open.etcd_max_txn_ops, TXN_OPS_MAX)?;
+        within("etcd_max_request_bytes", config.etcd_max_request_bytes, ETCD_VALUE_BYTES_MAX)?;
+    options.max_txn_ops = within("etcd_max_txn_ops", config.etcd_max_txn_ops, TXN_OPS_MAX)?;
     let allowed = Duration::from_millis(100)..=Duration::from_hours(24);
-    let interval = humantime::parse_duration(&open.etcd_watch_progress_notify_interval).ok();
+    let interval = humantime::parse_duration(&config.etcd_watch_progress_notify_interval).ok();
     options.progress_interval = interval.filter(|it| allowed.contains(it)).ok_or_else(|| {
         ConfigError::invalid("etcd_watch_progress_notify_interval", "must be 100ms to 24h")
     })?;
-    require(open.etcd_auth_token_ttl > 0, "etcd_auth_token_ttl", "must be 1 or more")?;
-    options.token_ttl = Duration::from_secs(open.etcd_auth_token_ttl);
-    options.auto_compaction = auto_compaction(open)?;
+    require(config.etcd_auth_token_ttl > 0, "etcd_auth_token_ttl", "must be 1 or more")?;
+    options.token_ttl = Duration::from_secs(config.etcd_auth_token_ttl);
+    options.auto_compaction = auto_compaction(config)?;
     Ok(options)
 }
 
-fn auto_compaction(open: &OpenSettings) -> Result<Option<AutoCompaction>, ConfigError> {
-    let text = &open.etcd_auto_compaction_retention;
+fn auto_compaction(config: &Config) -> Result<Option<AutoCompaction>, ConfigError> {
+    let text = &config.etcd_auto_compaction_retention;
     let invalid = |detail| ConfigError::invalid("etcd_auto_compaction_retention", detail);
-    match open.etcd_auto_compaction_mode.as_str() {
+    match config.etcd_auto_compaction_mode.as_str() {
         "revision" => {
             let kept = text.parse().map_err(|_| invalid("must be a number of revisions"))?;
             Ok((kept > 0).then_some(AutoCompaction::Revisions(kept)))
@@ -166,8 +166,8 @@ mod tests {
             ("https://192.0.2.1:1", mutual.clone(), true),
             ("https://192.0.2.1:1,http://192.0.2.1:2", mutual, false),
         ] {
-            let open = serde_json::from_value(settings).unwrap();
-            let is_exposed = |url| listen_url(url).unwrap().is_exposed(&open);
+            let config = serde_json::from_value(settings).unwrap();
+            let is_exposed = |url| listen_url(url).unwrap().is_exposed(&config);
             assert_eq!(list_items(urls).any(is_exposed), !is_allowed, "{urls}");
         }
     }

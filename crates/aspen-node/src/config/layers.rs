@@ -8,7 +8,7 @@ use toml::{Table, Value};
 
 use super::machine_memory::default_budget;
 use super::settings::Setting;
-use super::{Config, ConfigError, Kind, NodeOptions, OPEN_NAMES, OpenSettings, SETTINGS};
+use super::{Config, ConfigError, Kind, SETTINGS};
 
 /// The prefix of the environment variables of settings.
 const ENVIRONMENT_PREFIX: &str = "ASPEN_";
@@ -118,28 +118,13 @@ impl Layers {
     /// The configuration that the layers give; not validated as a whole yet.
     ///
     /// # Errors
-    /// If a layer has a setting that [`Config`] lacks; use [`Layers::build_options`] for those.
-    pub fn build(self) -> Result<Config, ConfigError> {
-        if let Some(name) = OPEN_NAMES.iter().find(|name| self.merged.contains_key(**name)) {
-            return Err(ConfigError::Value {
-                origin: "configuration".into(),
-                name: (*name).into(),
-                detail: "is not part of `Config`; use `Layers::build_options`".into(),
-            });
-        }
-        Ok(self.build_options()?.config)
-    }
-
-    /// Returns every setting that the layers give; not validated as a whole yet.
-    ///
-    /// # Errors
     /// None that [`Layers::file`] and the others have not reported before.
-    pub fn build_options(mut self) -> Result<NodeOptions, ConfigError> {
+    pub fn build(mut self) -> Result<Config, ConfigError> {
         if self.merged.get("discover").and_then(Value::as_str) == Some("lan") {
             self.merged.entry("reach").or_insert("lan".into());
             self.merged.entry("listen").or_insert("0.0.0.0:0".into());
         }
-        deserialize(self.merged).map_err(|error| ConfigError::Value {
+        Config::deserialize(self.merged).map_err(|error| ConfigError::Value {
             origin: "configuration".into(),
             name: "?".into(),
             detail: error.message().to_owned(),
@@ -168,7 +153,7 @@ impl Layers {
         };
         let value = normalized(name, value).map_err(|problem| unusable(&problem))?;
         let alone = Table::from_iter([(name.to_owned(), value.clone())]);
-        deserialize(alone).map_err(|error| unusable(error.message()))?;
+        Config::deserialize(alone).map_err(|error| unusable(error.message()))?;
         self.merged.insert(name.to_owned(), value);
         Ok(self)
     }
@@ -213,11 +198,6 @@ fn resolve_listener(address: String) -> Result<String, String> {
     let found = address.to_socket_addrs().map_err(|error| format!("`{address}`: {error}"))?;
     let first = found.min_by_key(SocketAddr::is_ipv6).map(|socket| socket.to_string());
     first.ok_or_else(|| format!("`{address}` has no IP address"))
-}
-
-fn deserialize(mut table: Table) -> Result<NodeOptions, toml::de::Error> {
-    let open: Table = OPEN_NAMES.iter().filter_map(|name| table.remove_entry(*name)).collect();
-    Ok(NodeOptions { config: Config::deserialize(table)?, open: OpenSettings::deserialize(open)? })
 }
 
 fn unknown_variable(variable: &str, name: &str) -> String {

@@ -1,10 +1,10 @@
 //! Output of the effective configuration as TOML.
 
 use super::SecretText;
-use super::{Config, ConfigError, NodeOptions};
+use super::{Config, ConfigError};
 
 impl Config {
-    /// The configuration as a TOML file that gives it again, except for the cookie, the ticket in
+    /// The configuration as a TOML file that gives it again, except for the cookies, the ticket in
     /// `join` and credentials in URLs, which are not shown.
     ///
     /// # Errors
@@ -15,23 +15,17 @@ impl Config {
             shown.cookie = SecretText::new("(redacted)");
         }
         shown.join = shown.join.map(|_| "(redacted)".to_owned());
-        for url in [&mut shown.relay_url, &mut shown.lookup_pkarr, &mut shown.otlp_url] {
+        shown.secondary_cookie = shown.secondary_cookie.map(|_| SecretText::new("(redacted)"));
+        let Self { relay_url, lookup_pkarr, otlp_url, backup_to, .. } = &mut shown;
+        for url in [relay_url, lookup_pkarr, otlp_url, backup_to] {
             *url = url.as_deref().map(without_credentials);
         }
-        Ok(aspen_net::Ticket::redact(&to_toml(&shown)?))
-    }
-}
-
-impl NodeOptions {
-    /// Returns every setting as TOML, as [`Config::to_toml`] does.
-    ///
-    /// # Errors
-    /// When a path is not Unicode.
-    pub fn to_toml(&self) -> Result<String, ConfigError> {
-        let mut open = self.open.clone();
-        open.secondary_cookie = open.secondary_cookie.map(|_| SecretText::new("(redacted)"));
-        open.backup_to = open.backup_to.as_deref().map(without_credentials);
-        Ok(self.config.to_toml()? + &to_toml(&open)?)
+        let text = toml::to_string(&shown).map_err(|error| ConfigError::Value {
+            origin: "configuration".into(),
+            name: "dir".into(),
+            detail: format!("cannot be printed: {error}"),
+        })?;
+        Ok(aspen_net::Ticket::redact(&text))
     }
 }
 
@@ -43,12 +37,4 @@ fn without_credentials(url: &str) -> String {
         Some((path, _)) => format!("{scheme}{path}?(redacted)"),
         None => format!("{scheme}{rest}"),
     }
-}
-
-fn to_toml(settings: &impl serde::Serialize) -> Result<String, ConfigError> {
-    toml::to_string(settings).map_err(|error| ConfigError::Value {
-        origin: "configuration".into(),
-        name: "dir".into(),
-        detail: format!("cannot be printed: {error}"),
-    })
 }

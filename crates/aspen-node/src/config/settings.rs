@@ -9,29 +9,9 @@ use aspen_storage::state::HEAD_BYTES_DEFAULT;
 use serde::{Deserialize, Serialize};
 
 use super::{AddressList, DiscoverSetting, LogFormat, PeerList, ReachSetting, SecretText};
-use crate::{NodeBuilder, upgrade};
-
-/// All settings of a node: a [`Config`] plus the newer settings, which are set through methods on
-/// [`NodeBuilder`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeOptions {
-    pub(crate) config: Config,
-    pub(crate) open: OpenSettings,
-}
-
-impl NodeOptions {
-    /// Returns the settings that are fields of [`Config`].
-    pub fn config(&self) -> &Config {
-        &self.config
-    }
-}
-
-/// Uses the defaults for the newer settings.
-impl From<Config> for NodeOptions {
-    fn from(config: Config) -> Self {
-        Self { config, open: OpenSettings::default() }
-    }
-}
+use crate::NodeBuilder;
+use crate::integrity::VERIFY_EVERY_DEFAULT;
+use crate::upgrade::FINISH_AFTER_DEFAULT;
 
 /// The description of a setting, shared by the configuration file, the environment and the flags.
 #[derive(Clone, Copy, Debug)]
@@ -106,7 +86,7 @@ impl NodeBuilder {
             Some(Setting { kind: Kind::Text | Kind::List, .. }) => text.into(),
             Some(_) => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
         };
-        let result = self.options.set(&name, value);
+        let result = self.config.set(&name, value);
         let unusable = |error| super::ConfigError::Value {
             origin,
             name,
@@ -132,17 +112,25 @@ const fn dashed<const N: usize>(name: &str) -> [u8; N] {
     bytes
 }
 
-/// Generates the structs, their defaults, the builder's methods and the names in all layers from
-/// one list, so that they cannot differ.
+/// Generates [`Config`], its defaults and the names in all layers from one list, so that they cannot
+/// differ. A line that ends with `setter` also gets a method of its name on [`NodeBuilder`].
 macro_rules! settings {
-    (
-        frozen { $($(#[doc = $doc:literal])+ $name:ident: $type:ty = $default:expr, $kind:ident;)+ }
-        open {
-            $($(#[doc = $open_doc:literal])+
-            $open:ident: $open_type:ty = $open_default:expr, $open_kind:ident;)+
+    (@setter [] $($rest:tt)*) => {};
+    (@setter [setter] $name:ident, $type:ty, $($doc:literal)+) => {
+        impl NodeBuilder {
+            $(#[doc = $doc])+
+            #[must_use]
+            pub fn $name(mut self, value: $type) -> Self {
+                self.config.$name = value;
+                self
+            }
         }
-    ) => {
-        /// The basic settings. [`NodeOptions`] has all settings.
+    };
+    ($(
+        $(#[doc = $doc:literal])+
+        $name:ident: $type:ty = $default:expr, $kind:ident $(, $setter:ident)?;
+    )+) => {
+        /// The settings of a node.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(deny_unknown_fields, default)]
         pub struct Config {
@@ -155,45 +143,18 @@ macro_rules! settings {
             }
         }
 
-        /// The settings that are not in [`Config`].
-        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-        #[serde(deny_unknown_fields, default)]
-        pub(crate) struct OpenSettings {
-            $(pub(crate) $open: $open_type,)+
-        }
-
-        impl Default for OpenSettings {
-            fn default() -> Self {
-                Self { $($open: $open_default,)+ }
-            }
-        }
-
-        impl NodeBuilder {
-            $($(#[doc = $open_doc])+
-            #[must_use]
-            pub fn $open(mut self, value: $open_type) -> Self {
-                self.options.open.$open = value;
-                self
-            })+
-        }
-
-        impl NodeOptions {
+        impl Config {
             fn set(&mut self, name: &str, value: serde_json::Value) -> serde_json::Result<()> {
                 match name {
-                    $(stringify!($name) => self.config.$name = serde_json::from_value(value)?,)+
-                    $(stringify!($open) => self.open.$open = serde_json::from_value(value)?,)+
+                    $(stringify!($name) => self.$name = serde_json::from_value(value)?,)+
                     _ => return Err(serde::de::Error::custom("there is no such setting")),
                 }
                 Ok(())
             }
         }
 
-        #[cfg(feature = "program")]
-        pub(crate) const OPEN_NAMES: &[&str] = &[$(stringify!($open)),+];
+        $(settings!(@setter [$($setter)?] $name, $type, $($doc)+);)+
 
-        settings!(@table $($($doc)+, $name, $kind;)+ $($($open_doc)+, $open, $open_kind;)+);
-    };
-    (@table $($($doc:literal)+, $name:ident, $kind:ident;)+) => {
         pub(crate) const SETTINGS: &[Setting] = &[
             $(Setting {
                 name: stringify!($name),
@@ -213,7 +174,6 @@ macro_rules! settings {
 }
 
 settings! {
-frozen {
     /// The node id, 1 or greater. It must be unique in the cluster and never reused, even after the
     /// node is removed.
     id: u64 = 0, Integer;
@@ -353,79 +313,75 @@ frozen {
     /// The OTLP/HTTP endpoint to which spans of traced requests are exported, such as
     /// `http://localhost:4318/v1/traces` (default: disabled). Requires the `otlp` feature.
     otlp_url: Option<String> = None, Text;
-}
-// New settings go here. Each gets a method of the same name on `NodeBuilder`.
-open {
     /// The memory for all memtables and caches of the node, in bytes: at least 64 MiB, or 0 to size
     /// them by `head_bytes_max`. More memory speeds up large stores. The default is 0 in an
     /// embedded node or if `head_bytes_max` is set, and otherwise a quarter of the machine's or the
     /// container's memory.
-    memory_bytes_max: usize = 0, Integer;
+    memory_bytes_max: usize = 0, Integer, setter;
     /// How long the cluster waits after the last member is upgraded before it finishes the upgrade,
     /// in milliseconds (0: never). The longest value of any member applies. Nodes can be downgraded
     /// until then; new features become available afterwards.
-    upgrade_finish_after_ms: u64 = upgrade::FINISH_AFTER_DEFAULT.as_millis() as u64, Integer;
+    upgrade_finish_after_ms: u64 = FINISH_AFTER_DEFAULT.as_millis() as u64, Integer, setter;
     /// How long a request or a join waits for a connection to another node, in milliseconds.
-    connect_timeout_ms: u64 = 1_000, Integer;
+    connect_timeout_ms: u64 = 1_000, Integer, setter;
     /// How long a connection to this node may be silent before it is closed, in milliseconds. A
     /// longer timeout survives longer stalls, but detects a dead peer later.
-    idle_timeout_ms: u64 = 1_000, Integer;
+    idle_timeout_ms: u64 = 1_000, Integer, setter;
     /// How often the replicas of each group that this node leads are compared, in milliseconds (0:
     /// never). A comparison also reads all stored data, so it finds damage that no request meets.
-    verify_every_ms: u64 = crate::integrity::VERIFY_EVERY_DEFAULT.as_millis() as u64, Integer;
+    verify_every_ms: u64 = VERIFY_EVERY_DEFAULT.as_millis() as u64, Integer, setter;
     /// Comma-separated `ops_listen` addresses of the cluster's nodes, as `host:port`. An empty node
     /// asks every address of each name for a member to join through. Unlike a ticket or `peer`,
     /// this keeps working after all nodes have been replaced.
-    seeds: Option<String> = None, Text;
+    seeds: Option<String> = None, Text, setter;
     /// If the data directory is empty and `id` was used before, join under a new id (1,000,000
     /// higher) and remove the former node once it has been unreachable for 10 seconds. Never give
     /// two nodes with this setting the same `id`.
-    replace_lost: bool = false, Flag;
+    replace_lost: bool = false, Flag, setter;
     /// Where the cluster backs itself up: `s3://bucket/prefix`, or a directory that all nodes share
     /// (default: nowhere). One of the nodes that have this setting runs the job.
-    backup_to: Option<String> = None, Text;
+    backup_to: Option<String> = None, Text, setter;
     /// The time between full backups, in milliseconds. A shorter time loses fewer writes, or
     /// shortens the restore of a continuous backup; a longer one stores less.
-    backup_every_ms: u64 = 21_600_000, Integer;
+    backup_every_ms: u64 = 21_600_000, Integer, setter;
     /// How far back the cluster can be restored, in milliseconds (0: keep everything). The last
     /// intact backup is never removed.
-    backup_keep_ms: u64 = 604_800_000, Integer;
+    backup_keep_ms: u64 = 604_800_000, Integer, setter;
     /// Also record every change between full backups, for point-in-time recovery.
-    backup_continuous: bool = false, Flag;
+    backup_continuous: bool = false, Flag, setter;
     /// Another cookie whose tickets are accepted, while the cookie is rotated.
-    secondary_cookie: Option<SecretText> = None, Text;
+    secondary_cookie: Option<SecretText> = None, Text, setter;
     /// A file that contains the secondary cookie, as an alternative to `secondary_cookie`.
-    secondary_cookie_file: Option<PathBuf> = None, Text;
+    secondary_cookie_file: Option<PathBuf> = None, Text, setter;
     /// Comma-separated URLs on which to serve etcd's v3 protocol, such as `http://127.0.0.1:2379`
     /// (default: disabled). Requires the `etcd` feature.
-    etcd_listen_client_urls: Option<String> = None, List;
+    etcd_listen_client_urls: Option<String> = None, List, setter;
     /// The URLs that etcd's member list shows for this node (default: those that it listens on).
-    etcd_advertise_client_urls: Option<String> = None, List;
+    etcd_advertise_client_urls: Option<String> = None, List, setter;
     /// The name that etcd's member list shows for this node (default: `aspen-` and its id).
-    etcd_name: Option<String> = None, Text;
+    etcd_name: Option<String> = None, Text, setter;
     /// The PEM certificate chain for `https` URLs. A renewed file is used without a restart.
-    etcd_cert_file: Option<PathBuf> = None, Text;
+    etcd_cert_file: Option<PathBuf> = None, Text, setter;
     /// The PEM private key of `etcd_cert_file`.
-    etcd_key_file: Option<PathBuf> = None, Text;
+    etcd_key_file: Option<PathBuf> = None, Text, setter;
     /// PEM certificate authorities. If set, every `https` client needs a certificate from one.
-    etcd_trusted_ca_file: Option<PathBuf> = None, Text;
+    etcd_trusted_ca_file: Option<PathBuf> = None, Text, setter;
     /// Take the common name of a client certificate as the etcd user. Needs `etcd_trusted_ca_file`.
-    etcd_client_cert_auth: bool = false, Flag;
+    etcd_client_cert_auth: bool = false, Flag, setter;
     /// Serve a non-loopback etcd URL without client certificates while authentication is disabled.
     /// Anyone who can reach it can then read and change the etcd keyspace.
-    etcd_allow_unauthenticated: bool = false, Flag;
+    etcd_allow_unauthenticated: bool = false, Flag, setter;
     /// How long an unused token of an etcd user stays valid, in seconds.
-    etcd_auth_token_ttl: u64 = 300, Integer;
+    etcd_auth_token_ttl: u64 = 300, Integer, setter;
     /// The meaning of `etcd_auto_compaction_retention`: `periodic` or `revision`.
-    etcd_auto_compaction_mode: String = "periodic".to_owned(), Text;
+    etcd_auto_compaction_mode: String = "periodic".to_owned(), Text, setter;
     /// How much history the etcd keyspace keeps: a duration such as `30m`, or a number of hours or
     /// revisions (0: everything until a client compacts). The shortest of any gateway applies.
-    etcd_auto_compaction_retention: String = "0".to_owned(), Text;
+    etcd_auto_compaction_retention: String = "0".to_owned(), Text, setter;
     /// How often an idle etcd watch with `progress_notify` is told the current revision.
-    etcd_watch_progress_notify_interval: String = "10m".to_owned(), Text;
+    etcd_watch_progress_notify_interval: String = "10m".to_owned(), Text, setter;
     /// The largest write request of an etcd client, in bytes, up to 2 MiB.
-    etcd_max_request_bytes: usize = 1_572_864, Integer;
+    etcd_max_request_bytes: usize = 1_572_864, Integer, setter;
     /// The most comparisons, or operations per branch, in an etcd transaction, up to 4,096.
-    etcd_max_txn_ops: usize = 128, Integer;
-}
+    etcd_max_txn_ops: usize = 128, Integer, setter;
 }

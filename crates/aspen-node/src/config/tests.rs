@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::{
-    AddressList, Config, ConfigError, Kind, Layers, LogFormat, NodeOptions, ReachSetting, SETTINGS,
+    AddressList, Config, ConfigError, Kind, Layers, LogFormat, ReachSetting, SETTINGS,
     SecretText,
 };
 
@@ -249,7 +249,7 @@ fn every_setting_documents_itself_and_its_kind_fits() {
         ticket_bytes_per_s_max: Some(1),
         ..Config::default()
     };
-    let table: toml::Table = NodeOptions::from(config).to_toml().unwrap().parse().unwrap();
+    let table: toml::Table = config.to_toml().unwrap().parse().unwrap();
     for setting in SETTINGS {
         assert!(!setting.doc.trim().is_empty(), "{}", setting.name);
         let kind = match table.get(setting.name) {
@@ -292,13 +292,12 @@ fn the_name_of_a_zone_has_limits() {
 }
 
 #[test]
-fn a_setting_outside_of_config_has_layers_and_a_builder_method_and_is_never_dropped() {
+fn layers_and_a_builder_method_set_the_same_field() {
     let layers = Layers::new().environment([variable("ASPEN_UPGRADE_FINISH_AFTER_MS", "5")]);
     let layers = layers.unwrap().texts("flag", [("id", "3")]).unwrap();
-    let options = layers.clone().build_options().unwrap();
-    assert_eq!(options, crate::NodeBuilder::new(3, "").upgrade_finish_after_ms(5).options);
-    assert!(options.to_toml().unwrap().contains("\nupgrade_finish_after_ms = 5\n"));
-    assert!(layers.build().unwrap_err().to_string().contains("build_options"));
+    let config = layers.build().unwrap();
+    assert_eq!(config, crate::NodeBuilder::new(3, "").upgrade_finish_after_ms(5).config);
+    assert!(config.to_toml().unwrap().contains("\nupgrade_finish_after_ms = 5\n"));
     let bad = Layers::new().texts("flag", [("upgrade_finish_after_ms", "-1")]).unwrap_err();
     assert!(bad.to_string().contains("`upgrade_finish_after_ms`"), "{bad}");
 }
@@ -325,7 +324,7 @@ fn errors_in_a_file_do_not_show_secrets() {
         assert!(!detail.contains("s3cret") && !detail.contains("7531"), "{error}");
     }
     assert!(!from_file("join = 's3cret'").unwrap().to_toml().unwrap().contains("s3cret"));
-    for name in ["relay_url", "lookup_pkarr", "otlp_url"] {
+    for name in ["relay_url", "lookup_pkarr", "otlp_url", "backup_to"] {
         let config = from_file(&format!("{name} = 'https://me:s3cret@host/v1?token=s3cret'"));
         let printed = config.unwrap().to_toml().unwrap();
         assert!(printed.contains("https://(redacted)@host/v1?(redacted)"), "{printed}");
@@ -346,8 +345,10 @@ fn lists_can_be_arrays_and_addresses_can_be_names() {
 fn a_server_follows_its_machine_unless_a_setting_sizes_it() {
     let sizes = |settings: &[(&str, &str)]| {
         let layers = Layers::new().texts("flag", settings.iter().copied()).unwrap();
-        let NodeOptions { config, open } = layers.sized_for_machine().build_options().unwrap();
-        open.validate().map(|()| (open.memory_bytes_max, config.head_bytes_max))
+        let Config { memory_bytes_max, head_bytes_max, .. } =
+            layers.sized_for_machine().build().unwrap();
+        let config = Config { memory_bytes_max, head_bytes_max, ..valid() };
+        config.validate().map(|_| (memory_bytes_max, head_bytes_max))
     };
     assert_eq!(sizes(&[]).unwrap().0, super::machine_memory::default_budget(1).unwrap_or(0));
     assert_eq!(sizes(&[("head_bytes_max", "1048576")]).unwrap(), (0, 1 << 20));

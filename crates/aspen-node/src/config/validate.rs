@@ -8,7 +8,7 @@ use aspen_core::is_host_and_port;
 use aspen_sharding::ShardCount;
 
 use super::machine_memory::MEMORY_BYTES_MIN;
-use super::{Config, ConfigError, DiscoverSetting, OpenSettings, ReachSetting, list_items};
+use super::{Config, ConfigError, DiscoverSetting, ReachSetting, list_items};
 use crate::compose::Founding;
 
 /// Ports that other services commonly hold: HTTP alternates and the default of a known game server.
@@ -33,6 +33,10 @@ impl Config {
         self.validate_zone()?;
         self.validate_timings()?;
         self.validate_disk()?;
+        self.validate_memory()?;
+        self.validate_seeds()?;
+        self.validate_etcd()?;
+        crate::backup_job::validate(self)?;
         Ok(self.warnings())
     }
 
@@ -47,6 +51,10 @@ impl Config {
         if !self.cookie.is_empty() && self.cookie_file.is_some() {
             let detail = "and `cookie` are both set; leave one of them out";
             return Err(ConfigError::invalid("cookie_file", detail));
+        }
+        if self.secondary_cookie.is_some() && self.secondary_cookie_file.is_some() {
+            let detail = "and `secondary_cookie` are both set; leave one of them out";
+            return Err(ConfigError::invalid("secondary_cookie_file", detail));
         }
         Ok(())
     }
@@ -208,6 +216,14 @@ impl Config {
         if let Some((name, _)) = positive.into_iter().find(|(_, value)| *value == 0) {
             return Err(ConfigError::invalid(name, "must be 1 or more"));
         }
+        for (name, ms) in [
+            ("connect_timeout_ms", self.connect_timeout_ms),
+            ("idle_timeout_ms", self.idle_timeout_ms),
+        ] {
+            if !(500..=60_000).contains(&ms) {
+                return Err(ConfigError::invalid(name, "must be between 500 and 60000"));
+            }
+        }
         if self.heartbeat_ms >= self.election_ms_min {
             let detail = format!(
                 "({}) must be below election_ms_min ({}), or followers stand for election between \
@@ -242,6 +258,37 @@ impl Config {
         Ok(())
     }
 
+    fn validate_memory(&self) -> Result<(), ConfigError> {
+        if (1..MEMORY_BYTES_MIN).contains(&self.memory_bytes_max) {
+            let detail = format!("must be 0, or at least {MEMORY_BYTES_MIN} (MEMORY_BYTES_MIN)");
+            return Err(ConfigError::invalid("memory_bytes_max", detail));
+        }
+        Ok(())
+    }
+
+    fn validate_seeds(&self) -> Result<(), ConfigError> {
+        let is_address = |seed: &str| {
+            is_host_and_port(seed) || seed.parse::<SocketAddr>().is_ok_and(|it| it.port() != 0)
+        };
+        let is_list = |list| list_items(list).next().is_some() && list_items(list).all(is_address);
+        if !self.seeds.as_deref().is_none_or(is_list) {
+            return Err(ConfigError::invalid("seeds", "must be host:port, separated by commas"));
+        }
+        Ok(())
+    }
+
+    fn validate_etcd(&self) -> Result<(), ConfigError> {
+        #[cfg(feature = "etcd")]
+        super::etcd::EtcdSettings::parse(self)?;
+        if !cfg!(feature = "etcd") && self.etcd_listen_client_urls.is_some() {
+            return Err(ConfigError::invalid(
+                "etcd_listen_client_urls",
+                "needs the `etcd` feature",
+            ));
+        }
+        Ok(())
+    }
+
     fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if self.heartbeat_ms.saturating_mul(3) > self.election_ms_min {
@@ -260,45 +307,6 @@ impl Config {
             }
         }
         warnings
-    }
-}
-
-impl OpenSettings {
-    /// Checks the settings that [`Config::validate`] does not know.
-    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        #[cfg(feature = "etcd")]
-        super::etcd::EtcdSettings::parse(self)?;
-        if !cfg!(feature = "etcd") && self.etcd_listen_client_urls.is_some() {
-            return Err(ConfigError::invalid(
-                "etcd_listen_client_urls",
-                "needs the `etcd` feature",
-            ));
-        }
-        if (1..MEMORY_BYTES_MIN).contains(&self.memory_bytes_max) {
-            let detail = format!("must be 0, or at least {MEMORY_BYTES_MIN} (MEMORY_BYTES_MIN)");
-            return Err(ConfigError::invalid("memory_bytes_max", detail));
-        }
-        for (name, ms) in [
-            ("connect_timeout_ms", self.connect_timeout_ms),
-            ("idle_timeout_ms", self.idle_timeout_ms),
-        ] {
-            if !(500..=60_000).contains(&ms) {
-                return Err(ConfigError::invalid(name, "must be between 500 and 60000"));
-            }
-        }
-        crate::backup_job::validate(self)?;
-        if self.secondary_cookie.is_some() && self.secondary_cookie_file.is_some() {
-            let detail = "and `secondary_cookie` are both set; leave one of them out";
-            return Err(ConfigError::invalid("secondary_cookie_file", detail));
-        }
-        let is_address = |seed: &str| {
-            is_host_and_port(seed) || seed.parse::<SocketAddr>().is_ok_and(|it| it.port() != 0)
-        };
-        let is_list = |list| list_items(list).next().is_some() && list_items(list).all(is_address);
-        match self.seeds.as_deref().is_none_or(is_list) {
-            true => Ok(()),
-            false => Err(ConfigError::invalid("seeds", "must be host:port, separated by commas")),
-        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use aspen_core::ClusterId;
 
 use crate::start::NetworkMode;
-use crate::{Config, Firewall, Node, NodeOptions, ReachSetting, SecretText, StartError};
+use crate::{Config, Firewall, Node, ReachSetting, SecretText, StartError};
 
 /// What a program says about a node before it starts; the rest has defaults, as in [`Config`].
 ///
@@ -23,7 +23,7 @@ use crate::{Config, Firewall, Node, NodeOptions, ReachSetting, SecretText, Start
 /// ```
 #[derive(Clone, Debug)]
 pub struct NodeBuilder {
-    pub(crate) options: NodeOptions,
+    pub(crate) config: Config,
     pub(crate) network: NetworkMode,
     pub(crate) resumes: Option<ClusterId>,
 }
@@ -37,49 +37,49 @@ impl NodeBuilder {
     /// The cluster's shared secret; required.
     #[must_use]
     pub fn cookie(mut self, cookie: impl Into<String>) -> Self {
-        self.options.config.cookie = SecretText::new(cookie);
+        self.config.cookie = SecretText::new(cookie);
         self
     }
 
     /// Where to listen; by default on loopback, at a port that the system chooses once.
     #[must_use]
     pub fn listen(mut self, address: SocketAddr) -> Self {
-        self.options.config.listen = address;
+        self.config.listen = address;
         self
     }
 
     /// Who can reach the node; by default only this machine.
     #[must_use]
     pub fn reach(mut self, reach: ReachSetting) -> Self {
-        self.options.config.reach = reach;
+        self.config.reach = reach;
         self
     }
 
     /// Start a new cluster when the directory is empty.
     #[must_use]
     pub fn bootstrap(mut self) -> Self {
-        self.options.config.bootstrap = true;
+        self.config.bootstrap = true;
         self
     }
 
     /// How many shards the new cluster has, 1 to 256; by default one.
     #[must_use]
     pub fn shards(mut self, count: u16) -> Self {
-        self.options.config.shards = Some(count);
+        self.config.shards = Some(count);
         self
     }
 
     /// On how many nodes the new cluster keeps each shard: 1, 3 or 5; by default 3.
     #[must_use]
     pub fn replication(mut self, replicas: u8) -> Self {
-        self.options.config.replication = Some(replicas);
+        self.config.replication = Some(replicas);
         self
     }
 
     /// Join the ticket's cluster when the directory is empty.
     #[must_use]
     pub fn join(mut self, ticket: impl Into<String>) -> Self {
-        self.options.config.join = Some(ticket.into());
+        self.config.join = Some(ticket.into());
         self
     }
 
@@ -88,12 +88,12 @@ impl NodeBuilder {
     #[cfg(feature = "discovery")]
     #[must_use]
     pub fn discover_lan(mut self) -> Self {
-        self.options.config.discover = crate::DiscoverSetting::Lan;
-        if self.options.config.reach == ReachSetting::Loopback {
-            self.options.config.reach = ReachSetting::Lan;
+        self.config.discover = crate::DiscoverSetting::Lan;
+        if self.config.reach == ReachSetting::Loopback {
+            self.config.reach = ReachSetting::Lan;
         }
-        if self.options.config.listen.ip().is_loopback() {
-            self.options.config.listen.set_ip(std::net::Ipv4Addr::UNSPECIFIED.into());
+        if self.config.listen.ip().is_loopback() {
+            self.config.listen.set_ip(std::net::Ipv4Addr::UNSPECIFIED.into());
         }
         self
     }
@@ -101,7 +101,7 @@ impl NodeBuilder {
     /// Serve `/health`, `/ready` and `/metrics` there.
     #[must_use]
     pub fn ops_listen(mut self, address: SocketAddr) -> Self {
-        self.options.config.ops_listen = Some(address);
+        self.config.ops_listen = Some(address);
         self
     }
 
@@ -137,7 +137,7 @@ impl NodeBuilder {
     /// Sets any other field of [`Config`].
     #[must_use]
     pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Self {
-        change(&mut self.options.config);
+        change(&mut self.config);
         self
     }
 
@@ -152,12 +152,6 @@ impl NodeBuilder {
 
 impl From<Config> for NodeBuilder {
     fn from(config: Config) -> Self {
-        NodeOptions::from(config).into()
-    }
-}
-
-impl From<NodeOptions> for NodeBuilder {
-    fn from(options: NodeOptions) -> Self {
-        Self { options, network: NetworkMode::Open, resumes: None }
+        Self { config, network: NetworkMode::Open, resumes: None }
     }
 }

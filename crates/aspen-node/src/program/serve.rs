@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use aspen_core::runtime;
-use aspen_node::{Node, NodeBuilder, NodeOptions, StartError, start_logging};
+use aspen_node::{Config, Node, NodeBuilder, StartError, start_logging};
 use sd_notify::NotifyState;
 
 use super::signals::Signals;
@@ -30,10 +30,10 @@ enum ServiceEnd {
 
 /// Runs a node until a signal stops it. After a failure of its disk it is started again, as often
 /// as needed; an error that a new start cannot cure ends the program.
-pub(crate) async fn serve(options: NodeOptions) -> Result<ExitCode, Failure> {
-    start_logging(options.config())?;
+pub(crate) async fn serve(config: Config) -> Result<ExitCode, Failure> {
+    start_logging(&config)?;
     let mut signals = Signals::install()?;
-    let (mut builder, mut has_served) = (NodeBuilder::from(options.clone()), false);
+    let (mut builder, mut has_served) = (NodeBuilder::from(config.clone()), false);
     loop {
         let started = tokio::select! {
             biased;
@@ -43,7 +43,7 @@ pub(crate) async fn serve(options: NodeOptions) -> Result<ExitCode, Failure> {
         match started {
             Ok(node) => {
                 (builder, has_served) = (builder.resume(node.cluster()), true);
-                match serve_once(node, &options.config().dir, &mut signals).await {
+                match serve_once(node, &config.dir, &mut signals).await {
                     ServiceEnd::Exit(code) => return Ok(code),
                     ServiceEnd::Failure => {}
                     ServiceEnd::LostFiles(reason) => return Err(reason.into()),

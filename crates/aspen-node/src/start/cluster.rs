@@ -11,7 +11,6 @@ use super::init;
 use super::seeds;
 use super::ticket_file::{await_ticket, read_ticket};
 use crate::compose::{Entry, JoinFailure, Links};
-use crate::config::OpenSettings;
 use crate::data_dir::{DataDir, Stage};
 use crate::peers::join::join_through;
 use crate::{Config, StartError};
@@ -22,7 +21,6 @@ const SEARCH_TIME: Duration = Duration::from_secs(5);
 /// Enters the cluster, durably. With `replace_lost`, the directory may get another node id.
 pub(super) async fn enter(
     config: &Config,
-    open: &OpenSettings,
     dir: &mut DataDir,
     log: &RedbLogStore,
     links: &dyn Links,
@@ -33,7 +31,7 @@ pub(super) async fn enter(
     if let Some(cluster) = dir.identity().cluster {
         return resume(config, dir, links, cluster).await;
     }
-    let Some(entry) = (Search { config, open, links, peers }).join(dir).await? else {
+    let Some(entry) = (Search { config, links, peers }).join(dir).await? else {
         let cluster = ClusterId::new(runtime::random_bytes());
         // Before any group exists: a crash from here on is continued by the next start.
         dir.enter(cluster, Stage::Founding)?;
@@ -53,7 +51,6 @@ pub(super) async fn enter(
 /// The search of an empty node for its cluster.
 struct Search<'a> {
     config: &'a Config,
-    open: &'a OpenSettings,
     links: &'a dyn Links,
     peers: Vec<PeerAddress>,
 }
@@ -79,7 +76,7 @@ impl Search<'_> {
     async fn wait_and_join(&self) -> Result<Entry, StartError> {
         let hint =
             || tracing::info!("if there is no cluster yet, run `aspen-node init` on one node");
-        if !self.peers.is_empty() || self.open.seeds.is_some() {
+        if !self.peers.is_empty() || self.config.seeds.is_some() {
             hint();
             return self.ask(&self.peers, None).await;
         }
@@ -112,7 +109,7 @@ impl Search<'_> {
     }
 
     async fn seed_members(&self) -> Vec<Option<PeerAddress>> {
-        seeds::find_members(self.open.seeds.as_deref().unwrap_or_default()).await
+        seeds::find_members(self.config.seeds.as_deref().unwrap_or_default()).await
     }
 
     /// Asks the seeds' members and `peers` for admission. Without a `cluster`, any is accepted.
@@ -124,7 +121,7 @@ impl Search<'_> {
         tracing::info!(cluster = cluster.map(tracing::field::display), "joining");
         let request = JoinRequest { node: self.links.record(), cluster };
         let options = JoinOptions::current().with_empty_log();
-        let options = if self.open.replace_lost { options.replacing_lost() } else { options };
+        let options = if self.config.replace_lost { options.replacing_lost() } else { options };
         let find_peers = || async {
             self.seed_members().await.into_iter().flatten().chain(peers.to_vec()).collect()
         };
