@@ -81,7 +81,6 @@ mod placement;
 mod recovery;
 mod registry;
 mod resize;
-mod retry;
 mod service;
 mod tasks;
 mod upgrade;

@@ -35,7 +35,6 @@ use crate::compose::{
 use crate::data_dir::{DataDir, DataDirError, Stage};
 use crate::disk_guard::FileSystemProbe;
 use crate::peers::join::succeeds;
-use crate::retry::RetryTimer;
 use crate::tasks::save_ticket;
 use crate::{
     Config, NodeBuilder, StartError, backup_job, monitoring as ops, recovery,
@@ -208,10 +207,10 @@ impl Started {
         self.config.id = id;
         drop(network);
         self.close_network().await;
-        let mut retry = RetryTimer::new(REBIND_TIMEOUT);
+        let (mut backoff, deadline) = (runtime::Backoff::new(100, 2_000), runtime::now() + REBIND_TIMEOUT);
         loop {
             match self.open_network().await {
-                Err(StartError::Bind(_)) if retry.pause().await => {}
+                Err(StartError::Bind(_)) if backoff.wait(deadline).await => {}
                 opened => return opened,
             }
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::random_u64;
+use super::{Instant, now, random_u64, sleep_until};
 
 /// Exponential backoff with jitter. The pause doubles each time, and the actual delay is drawn from
 /// `[pause / 2, pause]`, so that callers that failed together or conflicted do not retry together.
@@ -24,5 +24,15 @@ impl Backoff {
         self.next_ms = pause_ms.saturating_mul(2).max(1).min(self.max_ms);
         let half = pause_ms / 2;
         Duration::from_millis(half + random_u64() % (pause_ms - half + 1))
+    }
+
+    /// Sleeps for the next pause, unless that would reach `deadline`. Returns whether there is time
+    /// for another attempt.
+    pub async fn wait(&mut self, deadline: Instant) -> bool {
+        let next = now() + self.pause();
+        if next < deadline {
+            sleep_until(next).await;
+        }
+        next < deadline
     }
 }

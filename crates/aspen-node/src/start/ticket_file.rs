@@ -7,17 +7,16 @@ use aspen_core::runtime;
 use aspen_net::Ticket;
 
 use crate::peers::join::JoinFailure;
-use crate::retry::RetryTimer;
 
 /// Reads a ticket from a file that another process may still have to write.
 pub(super) async fn await_ticket(path: &Path, timeout: Duration) -> Result<Ticket, JoinFailure> {
-    let mut retry = RetryTimer::new(timeout);
+    let (mut backoff, deadline) = (runtime::Backoff::new(100, 2_000), runtime::now() + timeout);
     loop {
         let last = match read_ticket(path).await {
             Ok(ticket) => return Ok(ticket),
             Err(cause) => cause,
         };
-        if !retry.pause().await {
+        if !backoff.wait(deadline).await {
             return Err(JoinFailure::TicketFile(path.display().to_string(), last));
         }
     }
