@@ -337,9 +337,9 @@ fn not_serving(is_alone: bool) -> Error {
 }
 
 fn is_file_in_use(error: &StartError) -> bool {
-    match error {
-        StartError::Log(error) => error.is_in_use(),
-        StartError::State { error, .. } => error.is_in_use(),
-        _ => false,
-    }
+    matches!(
+        error,
+        StartError::Log(aspen_storage::LogError::InUse(_))
+            | StartError::State { error: aspen_storage::StateError::InUse(_), .. }
+    )
 }

@@ -208,10 +208,11 @@ impl From<ValueTooLarge> for Error {
 impl From<aspen_node::StartError> for Error {
     fn from(error: aspen_node::StartError) -> Self {
         use aspen_node::{DataDirError, StartError};
+        use aspen_storage::LogError;
         let kind = match &error {
             _ if error.may_pass() => ErrorKind::Unavailable,
             StartError::DataDir(DataDirError::InUse { .. }) => ErrorKind::Unavailable,
-            StartError::Log(aspen_storage::LogError::Incompatible(_)) => ErrorKind::Invalid,
+            StartError::Log(LogError::InUse(_) | LogError::Incompatible(_)) => ErrorKind::Invalid,
             StartError::DataDir(DataDirError::Damaged { .. })
             | StartError::Log(_)
             | StartError::Open(_)

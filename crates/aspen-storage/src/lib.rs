@@ -20,8 +20,6 @@
 //! Architecture invariant: this crate knows nothing about consensus libraries or networking.
 
 mod early_writeback;
-#[doc(hidden)]
-pub mod error_text;
 #[cfg(any(doc, doctest))]
 pub mod guide;
 pub mod log;

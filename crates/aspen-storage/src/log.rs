@@ -73,7 +73,10 @@ pub enum LogError {
     /// Stored bytes fail a check.
     #[error("log is corrupt: {0}")]
     Corrupt(String),
-    /// The file belongs to another process, program version or cluster.
+    /// Another process or log has locked the file.
+    #[error("log cannot be opened: {0}")]
+    InUse(String),
+    /// The file belongs to another program version or cluster.
     #[error("log cannot be opened: {0}")]
     Incompatible(String),
     /// The caller broke the contract (a gap between entries, a truncation of purged entries).

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aspen_core::{GroupId, LogIndex, runtime, wording};
-use aspen_storage::error_text::without_advice;
 use aspen_storage::state;
 use aspen_storage::{LogError, LogOptions, RedbLogStore, StateError};
 
@@ -14,7 +13,7 @@ use crate::StartError;
 use crate::data_dir::{DataDir, Stage};
 
 /// What to do about a log that is damaged or lost.
-pub(crate) const REPLACE_NODE: &str =
+const REPLACE_NODE: &str =
     "replace this node: empty its directory, and join with a new id or with `replace_lost`";
 
 /// The last entry that each group's log has purged.
@@ -85,7 +84,7 @@ async fn check_log(dir: &DataDir) -> Result<(String, PurgedByGroup), String> {
     }
     let open = move || RedbLogStore::open(&path, LogOptions::default());
     let log = runtime::spawn_blocking(open).await.map_err(|error| error.to_string())?;
-    let log = log.map_err(|error| error.to_string())?;
+    let log = log.map_err(|error| with_advice(error).to_string())?;
     let start = |group| (group, log.group(group).state().purged.map(|(index, _)| index));
     let verdict = verify(dir, &log)
         .await
@@ -117,10 +116,16 @@ pub(crate) fn require_log(dir: &DataDir, log: &RedbLogStore) -> Result<(), LogEr
         return Ok(());
     }
     let path = dir.log_file();
-    Err(LogError::Corrupt(format!(
-        "{} has lost its votes and entries; {REPLACE_NODE}",
-        path.display()
-    )))
+    let detail = format!("{} has lost its votes and entries", path.display());
+    Err(with_advice(LogError::Corrupt(detail)))
+}
+
+/// Adds what to do about a damaged log.
+pub(crate) fn with_advice(error: LogError) -> LogError {
+    match error {
+        LogError::Corrupt(what) => LogError::Corrupt(format!("{what}; {REPLACE_NODE}")),
+        other => other,
+    }
 }
 
 async fn verify(dir: &DataDir, log: &RedbLogStore) -> Result<String, LogError> {
@@ -156,7 +161,7 @@ fn check_states(dir: &DataDir, groups: PurgedByGroup) -> Findings {
     for (group, purged) in groups {
         let problems = check_state(dir, group, purged).unwrap_or_else(|it| vec![it.to_string()]);
         findings.checked.extend(problems.is_empty().then(|| format!("{group}: state")));
-        let describe = |text: &String| format!("{group}: {}", without_advice(text));
+        let describe = |text: &String| format!("{group}: {text}");
         findings.problems.extend(problems.iter().map(describe));
     }
     findings

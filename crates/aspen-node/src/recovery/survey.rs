@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::{ClusterId, GroupId, NodeId, NodeRecord, Transaction, runtime};
 use aspen_raft::{ClosedReplica, ReplicaStatus};
-use aspen_storage::error_text::without_advice;
 use aspen_storage::state::{StoredPosition, check_state, stored_position};
 use aspen_storage::{RedbLogStore, StateError};
 use futures_util::future::FutureExt;
@@ -88,13 +87,7 @@ async fn require_sound(dir: &DataDir, group: GroupId) -> Result<(), StartError> 
         let faults = stored_position(&path, group)?.map(|_| check_state(&path)).transpose()?;
         faults.into_iter().flatten().next().map_or(Ok(()), |fault| Err(StateError::Corrupt(fault)))
     };
-    runtime::spawn_blocking(check).await?.map_err(|error| {
-        let error = match error {
-            StateError::Corrupt(what) => StateError::Corrupt(without_advice(&what).to_owned()),
-            other => other,
-        };
-        StartError::State { group, error }
-    })
+    runtime::spawn_blocking(check).await?.map_err(|error| StartError::State { group, error })
 }
 
 async fn closed_replica(

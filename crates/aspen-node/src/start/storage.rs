@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use aspen_core::{GroupId, runtime};
 use aspen_raft::OpenError;
-use aspen_storage::error_text::{has_advice, without_advice};
 use aspen_storage::own_files::OpenedPath;
 use aspen_storage::state::StateFormat;
 use aspen_storage::{GroupLog, LogError, RedbLogStore, StateError, StateMachine};
@@ -47,7 +46,7 @@ impl Storage {
             let log = RedbLogStore::open_with_reserve(&path)?;
             Ok((log, OpenedPath::new(&path)?))
         };
-        let (log, log_file) = runtime::spawn_blocking(open).await?.map_err(with_advice)?;
+        let (log, log_file) = runtime::spawn_blocking(open).await?.map_err(check::with_advice)?;
         let (path, removed) = (dir.path().to_owned(), dir.removed_groups());
         let (states, damaged) = Default::default();
         let format = Mutex::new(crate::integrity::format_for(&dir.identity().capabilities));
@@ -76,7 +75,7 @@ impl Storage {
                 Ok(state) => drop(self.states.lock().insert(group, state)),
                 Err(StateError::Corrupt(_)) if allows_damage => {}
                 Err(StateError::Corrupt(reason)) => {
-                    let reason = format!("{}; {NO_OTHER_REPLICA}", without_advice(&reason));
+                    let reason = format!("{reason}; {NO_OTHER_REPLICA}");
                     return Err(StartError::State { group, error: StateError::Corrupt(reason) });
                 }
                 Err(error) => return Err(StartError::State { group, error }),
@@ -163,7 +162,7 @@ impl Storage {
         let mut damaged = self.damaged.lock();
         match &opened {
             Err(StateError::Corrupt(reason)) => {
-                damaged.insert(group, without_advice(reason).to_owned())
+                damaged.insert(group, reason.clone())
             }
             _ => damaged.remove(&group),
         };
@@ -249,16 +248,6 @@ impl GroupSource for Storage {
 
     fn format(&self) -> StateFormat {
         *self.format.lock()
-    }
-}
-
-/// Adds what to do about a damaged log, unless the error says so already.
-fn with_advice(error: LogError) -> LogError {
-    match error {
-        LogError::Corrupt(what) if !has_advice(&what) => {
-            LogError::Corrupt(format!("{what}; {}", check::REPLACE_NODE))
-        }
-        other => other,
     }
 }
 

@@ -26,7 +26,7 @@ impl LogError {
         match self {
             Self::Io(_) | Self::DiskFull(_) | Self::Stopped(_) => ErrorKind::Unavailable,
             Self::Corrupt(_) => ErrorKind::Corrupt,
-            Self::Incompatible(_) => ErrorKind::Invalid,
+            Self::InUse(_) | Self::Incompatible(_) => ErrorKind::Invalid,
             Self::Misuse(_) => ErrorKind::Bug,
         }
     }
@@ -38,10 +38,17 @@ impl LogError {
             Self::Io(what) => Self::Io(named(what)),
             Self::DiskFull(what) => Self::DiskFull(named(what)),
             Self::Corrupt(what) => Self::Corrupt(named(what)),
+            Self::InUse(what) => Self::InUse(named(what)),
             Self::Incompatible(what) => Self::Incompatible(named(what)),
             Self::Misuse(what) => Self::Misuse(named(what)),
             Self::Stopped(what) => Self::Stopped(named(what)),
         }
+    }
+
+    pub(super) fn in_use() -> Self {
+        let detail = "the file is in use by another process; stop that process, or give this node \
+                      a directory of its own";
+        Self::InUse(detail.to_owned())
     }
 
     fn from_io(error: &io::Error) -> Self {

@@ -30,7 +30,7 @@ impl FileDisk {
     /// Opens or creates the file; a new one gets a journal of about `journal_bytes` bytes.
     ///
     /// # Errors
-    /// [`LogError::Incompatible`] when another process has it; those of the file system.
+    /// [`LogError::InUse`] when another process has it; those of the file system.
     pub(super) fn open(path: &Path, journal_bytes: usize) -> Result<Arc<Self>, LogError> {
         let path = &absolute(path);
         let building = path.with_extension("new");

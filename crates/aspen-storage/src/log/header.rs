@@ -4,7 +4,6 @@ use aspen_core::{ClusterId, NodeId};
 use redb::{Database, ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 
 use super::{LogError, row};
-use crate::error_text::with_advice;
 
 /// Entries: sequence → value of [`row::encode_entry`].
 pub(super) const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("entries");
@@ -63,7 +62,7 @@ pub(super) fn initialize(database: &Database, had_tables: bool) -> Result<(), Lo
     if transaction.list_tables()?.next().is_none() {
         if had_tables {
             transaction.abort()?;
-            return Err(LogError::Corrupt(with_advice(LOST)));
+            return Err(LogError::Corrupt(LOST.to_owned()));
         }
         transaction.open_table(ENTRIES)?;
         transaction.open_table(METADATA)?;

@@ -54,8 +54,9 @@ impl RedbLogStore {
     /// Its directory must exist.
     ///
     /// # Errors
-    /// [`LogError::Incompatible`] when another process holds the file or another version of the
-    /// program wrote it, [`LogError::Corrupt`] when bytes fail a check, [`LogError::Io`].
+    /// [`LogError::InUse`] when another process holds the file, [`LogError::Incompatible`] when
+    /// another version of the program wrote it, [`LogError::Corrupt`] when bytes fail a check,
+    /// [`LogError::Io`].
     pub fn open(path: &Path, options: LogOptions) -> Result<Arc<Self>, LogError> {
         let disk = FileDisk::open(path, options.journal_bytes);
         disk.and_then(|disk| Self::open_on(disk, options)).map_err(|error| error.at(path))

@@ -14,6 +14,9 @@ pub enum StateError {
     /// Stored bytes fail a check: restore the replica from its peers.
     #[error("state is corrupt: {0}")]
     Corrupt(String),
+    /// Another process or state machine has locked the directory.
+    #[error("state cannot be opened: {0}")]
+    InUse(String),
     /// The file belongs to another group, cluster or program version.
     #[error("state cannot be opened: {0}")]
     Incompatible(String),
@@ -41,6 +44,13 @@ pub enum StateError {
     Stopped(String),
 }
 
+impl StateError {
+    pub(crate) fn in_use(dir: &std::path::Path, cause: impl std::fmt::Display) -> Self {
+        let dir = dir.display();
+        Self::InUse(format!("{dir} is in use by another process or state machine: {cause}"))
+    }
+}
+
 impl From<StateError> for std::io::Error {
     fn from(error: StateError) -> Self {
         std::io::Error::other(error)
@@ -56,7 +66,7 @@ impl From<StateError> for ReadError {
             }
             StateError::Invalid(error) => Self::Invalid(error),
             StateError::Corrupt(detail) => Self::Corrupt(detail),
-            StateError::Incompatible(detail) => Self::Corrupt(detail),
+            StateError::InUse(detail) | StateError::Incompatible(detail) => Self::Corrupt(detail),
             StateError::Io(detail) | StateError::DiskFull(detail) => Self::Unavailable(detail),
             StateError::Stopped(detail) => Self::Unavailable(detail),
         }

@@ -128,7 +128,7 @@ async fn a_file_in_use_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("log.redb");
     let store = RedbLogStore::open(&path, options()).unwrap();
-    let Err(LogError::Incompatible(text)) = RedbLogStore::open(&path, options()) else {
+    let Err(LogError::InUse(text)) = RedbLogStore::open(&path, options()) else {
         panic!("the file was opened twice")
     };
     assert!(text.contains("in use by another process") && text.contains("log.redb"), "{text}");

@@ -132,6 +132,6 @@ async fn a_database_that_became_empty_is_noticed() {
         let disk = FaultDisk::new(disk.current(), Fault::None);
         let error = RedbLogStore::open_on(disk, options()).err().unwrap();
         let LogError::Corrupt(what) = error else { panic!("{error:?}") };
-        assert!(what.contains("replace this node"), "{what}");
+        assert!(what.contains("lost its votes and entries"), "{what}");
     }
 }
