@@ -77,7 +77,6 @@ pub mod web_page;
 
 mod command;
 mod duration_histogram;
-mod error;
 mod id;
 mod range_index;
 
@@ -96,8 +95,6 @@ pub use command::{
 };
 #[doc(hidden)]
 pub use duration_histogram::{DurationCounts, DurationHistogram};
-#[doc(hidden)]
-pub use error::wording;
 #[doc(hidden)]
 pub use kv::lease::{EXPIRE_LEASES_MAX, validate_ttl};
 #[doc(hidden)]

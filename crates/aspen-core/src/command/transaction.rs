@@ -7,7 +7,7 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::codec::bounded;
-use crate::error::InvalidRequest;
+use crate::errors::InvalidRequest;
 use crate::{Compare, KeyRange, Operation, ReadConflict, ShardId};
 
 /// How many compares, read conflicts and operations a transaction may have, together.
