@@ -99,7 +99,6 @@ impl ReplicaBuilder {
             throttle: Default::default(),
             shared_index,
             fastest_followers: Default::default(),
-            old_leader_until: Default::default(),
             durability,
             log_end,
             transport: self.transport,

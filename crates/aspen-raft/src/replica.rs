@@ -58,8 +58,6 @@ pub(crate) struct Replica {
     pub(crate) throttle: WriteThrottle,
     pub(crate) shared_index: Arc<SharedIndex>,
     pub(crate) fastest_followers: FastestFollowers,
-    /// Until when the leader is taken to be older than 0.1.2.
-    pub(crate) old_leader_until: parking_lot::Mutex<Option<runtime::Instant>>,
     pub(crate) durability: Arc<Durability>,
     pub(crate) log_end: Arc<LogEnd>,
     pub(crate) transport: Arc<dyn Transport>,

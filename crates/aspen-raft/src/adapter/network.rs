@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::Instant;
-use aspen_core::{GroupId, Lane, NodeId, PeerRejection, Transport, TransportError, runtime};
+use aspen_core::{GroupId, Lane, NodeId, Transport, TransportError, runtime};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream};
@@ -49,10 +49,6 @@ const APPEND_BYTES_MAX: usize = 9 * 1024 * 1024;
 
 const _: () = assert!(APPEND_BYTES_MAX + 512 * 1024 < aspen_core::MESSAGE_BYTES_MAX);
 const _: () = assert!(aspen_core::TRANSACTION_BYTES_MAX + 512 * 1024 < APPEND_BYTES_MAX);
-
-/// How long a follower that does not know pipelined appends gets one append at a time, before it is
-/// tried again.
-const SEQUENTIAL_TIME: Duration = Duration::from_secs(60);
 
 /// A follower's encoded reply to an append.
 pub(crate) type AppendCall = BoxFuture<'static, Result<Bytes, TransportError>>;
@@ -108,7 +104,6 @@ impl PeerFactory {
             log_conflicts: self.log_conflicts.clone(),
             follower_acks: self.acks_by_follower.of(target),
             log_end: self.log_end.clone(),
-            sequential_until: None,
             standing: self.standing.clone(),
         }
     }
@@ -141,7 +136,6 @@ pub(crate) struct Peer {
     log_conflicts: Arc<LogConflicts>,
     follower_acks: Arc<FollowerAcks>,
     pub(crate) log_end: Arc<LogEnd>,
-    sequential_until: Option<Instant>,
     standing: Arc<Standing>,
 }
 
@@ -218,12 +212,8 @@ impl Peer {
     async fn check_snapshot_target(&self, last: Option<LogId>) -> RpcResult<()> {
         let (kind, timeout) = (MessageKind::Survey, self.options.append_timeout());
         let ping = message::encode(&Survey::default()).map_err(malformed)?;
-        match self.link.call(Lane::Consensus, kind, ping, timeout, false).await {
-            // Older versions reject a survey.
-            Ok(_)
-            | Err(TransportError::Rejected { rejection: PeerRejection::Malformed(_), .. }) => {}
-            Err(error) => return Err(self.link.rpc_error(kind, error)),
-        }
+        let answer = self.link.call(Lane::Consensus, kind, ping, timeout, false).await;
+        answer.map_err(|error| self.link.rpc_error(kind, error))?;
         if self.retained_log.is_purged(end_of(last)) {
             Err(self.entries_purged(kind))
         } else {
@@ -231,29 +221,15 @@ impl Peer {
         }
     }
 
-    /// Returns whether to send appends before earlier ones are answered.
-    pub(crate) fn pipelines(&self) -> bool {
-        self.sequential_until.is_none_or(|until| runtime::now() >= until)
-    }
-
     /// Decodes and checks the reply to an append. Replies must be passed in the order of sending.
-    /// `None` means that a pipelined append must be sent again: it overtook an earlier one, or the
-    /// follower is too old for it.
+    /// `None` means that a pipelined append must be sent again: it overtook an earlier one.
     pub(crate) fn append_response(
         &mut self,
         sent: &SentAppend,
         reply: Result<Bytes, TransportError>,
     ) -> RpcResult<Option<AppendResult>> {
         let is_pipelined = sent.kind == MessageKind::PipelinedAppend;
-        let reply = match reply {
-            Err(TransportError::Rejected { rejection: PeerRejection::Malformed(_), .. })
-                if is_pipelined =>
-            {
-                self.sequential_until = Some(runtime::now() + SEQUENTIAL_TIME);
-                return Ok(None);
-            }
-            reply => reply.map_err(|error| self.link.rpc_error(sent.kind, error))?,
-        };
+        let reply = reply.map_err(|error| self.link.rpc_error(sent.kind, error))?;
         let FollowerReply { append, listens } = message::decode(&reply).map_err(malformed)?;
         self.watch_interest.report(self.link.target, listens);
         if is_pipelined && matches!(append, AppendReply::Conflict) {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{Lane, NodeId, PeerRejection, PeerRequest, TransportError, runtime};
+use aspen_core::{Lane, NodeId, PeerRejection, PeerRequest, runtime};
 
 use crate::options::UNAPPLIED_ENTRIES_MAX;
 use crate::peers::message::{self, MessageKind};
@@ -16,9 +16,6 @@ const TARGET_LAG: Duration = Duration::from_millis(250);
 
 /// The smallest share of its speed that a follower asks for. The rest works off its backlog.
 const SPEED_SHARE_MIN: f64 = 0.7;
-
-/// How long a follower sends no reports after an older leader has rejected one.
-const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(60);
 
 /// How many unapplied entries a follower accepts while its storage has stalled.
 const STALLED_ENTRIES_MAX: u64 = 2_048;
@@ -82,13 +79,7 @@ pub(crate) fn appended(
 fn report_rate(replica: &Replica, leader: NodeId, bytes_per_s: u64) {
     let Ok(payload) = message::encode(&bytes_per_s) else { return };
     let request = PeerRequest { group: replica.group, kind: MessageKind::ApplyRate as u8, payload };
-    let (transport, lag) = (replica.transport.clone(), replica.lag.clone());
-    let timeout = replica.options.vote_timeout();
-    runtime::spawn(async move {
-        let reply = transport.call(leader, Lane::Consensus, request, timeout).await;
-        if let Err(TransportError::Rejected { rejection: PeerRejection::Malformed(_), .. }) = reply
-        {
-            lag.lock().postpone_reports(runtime::now() + UNSUPPORTED_PAUSE);
-        }
-    });
+    let (transport, timeout) = (replica.transport.clone(), replica.options.vote_timeout());
+    // If this is lost, the next report follows soon.
+    runtime::spawn(async move { transport.call(leader, Lane::Consensus, request, timeout).await });
 }

@@ -105,11 +105,6 @@ impl Lag {
         *due = now + RATE_REPORT_INTERVAL;
         Some(lag)
     }
-
-    /// Sends no report of the current lag before this time.
-    pub(crate) fn postpone_reports(&mut self, until: Instant) {
-        self.report_at = self.report_at.map(|_| until);
-    }
 }
 
 #[cfg(all(test, not(madsim)))]

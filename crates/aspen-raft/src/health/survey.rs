@@ -39,7 +39,7 @@ pub(crate) struct Condition {
     pub(crate) ailing_peers: BTreeSet<NodeId>,
 }
 
-/// The nodes that answered. `None` stands for one that cannot say more, such as one of 0.1.2.
+/// The nodes that answered. `None` stands for one that rejected the survey.
 pub(crate) type Conditions = BTreeMap<NodeId, Option<Condition>>;
 
 impl Survey {

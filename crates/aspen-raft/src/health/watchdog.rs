@@ -295,14 +295,7 @@ impl LedGroup {
         let Replica { vitals, group, .. } = &*self.replica;
         let stall = vitals.blocking(*group, vitals.stall_time).map(|io| runtime::elapsed(io.began));
         let own = Condition::of(&self.replica, &self.members - lost);
-        // An older node that answers heartbeats is taken to be well, but only in an emergency.
-        let presumed = |voter| {
-            let (reached, delay_ms) = (own.reached.clone(), SLOW.as_millis() as u64);
-            let is_well = stall.is_some() && !self.silent.contains(&voter);
-            is_well.then(|| Condition { reached, delay_ms, ..Condition::default() })
-        };
-        let condition_of =
-            |voter| Some((voter, conditions.get(&voter)?.clone().or_else(|| presumed(voter))?));
+        let condition_of = |voter| Some((voter, conditions.get(&voter)?.clone()?));
         let followers: BTreeMap<_, _> =
             self.voters(lost).into_iter().filter_map(condition_of).collect();
         let (configs, members) = (self.configs.clone(), self.members.clone());

@@ -2,13 +2,13 @@
 
 use std::io;
 
-use aspen_core::{GroupId, Lane, NodeId, PeerRejection, PeerRequest, Transport, TransportError};
+use aspen_core::{GroupId, Lane, NodeId, PeerRequest, Transport};
 
 use super::CALL_TIMEOUT;
 use super::snapshot_files::{RepairMessage, RepairReply};
 use crate::peers::message::{self, MessageKind};
 
-/// Returns whether a node's replica is disputed. False for a version that cannot be asked.
+/// Returns whether a node's replica is disputed.
 pub(crate) async fn is_disputed_on(
     transport: &dyn Transport,
     node: NodeId,
@@ -16,11 +16,7 @@ pub(crate) async fn is_disputed_on(
 ) -> io::Result<bool> {
     let payload = message::encode(&RepairMessage::IsDisputed).map_err(io::Error::other)?;
     let request = PeerRequest { group, kind: MessageKind::Repair as u8, payload };
-    let reply = match transport.call(node, Lane::Bulk, request, CALL_TIMEOUT).await {
-        Err(TransportError::Rejected { rejection: PeerRejection::Malformed(_), .. }) => {
-            return Ok(false);
-        }
-        reply => reply.map_err(io::Error::other)?,
-    };
+    let reply = transport.call(node, Lane::Bulk, request, CALL_TIMEOUT).await;
+    let reply = reply.map_err(io::Error::other)?;
     Ok(matches!(message::decode(&reply).map_err(io::Error::other)?, RepairReply::Disputed(true)))
 }

@@ -25,7 +25,7 @@ use crate::adapter::log::LogAdapter;
 use crate::adapter::types::{LogId, Vote};
 use crate::adapter::wire;
 use crate::host::RaftHost;
-use crate::peers::chunk_window::{CHUNK_BYTES_MAX, CHUNKS_IN_FLIGHT_MAX, transfer_chunks};
+use crate::peers::chunk_window::{CHUNK_BYTES_MAX, transfer_chunks};
 use crate::peers::message::MessageKind;
 use crate::peers::snapshot_pacing::SnapshotPacing;
 
@@ -62,7 +62,7 @@ impl SnapshotFetch {
         Self { pacing: host.pacing.clone(), ..self }
     }
 
-    /// Returns whether a node's replica is disputed. False for versions before 0.1.4.
+    /// Returns whether a node's replica is disputed.
     ///
     /// # Errors
     /// If the node is unreachable, or has no sound replica.
@@ -123,7 +123,7 @@ impl SnapshotFetch {
             };
             runtime::spawn_blocking(write).await?
         };
-        transfer_chunks(len_bytes, CHUNK_BYTES_MAX, CHUNKS_IN_FLIGHT_MAX, fetch).await
+        transfer_chunks(len_bytes, CHUNK_BYTES_MAX, fetch).await
     }
 
     async fn ask(&self, node: NodeId, message: RepairMessage) -> io::Result<RepairReply> {

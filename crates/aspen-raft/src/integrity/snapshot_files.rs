@@ -27,7 +27,7 @@ pub(crate) enum RepairMessage {
     Read { index: LogIndex, offset: u64 },
     /// Reports that the download has failed its verification.
     Discard,
-    /// Asks whether the replica is disputed. Versions before 0.1.4 reject it as malformed.
+    /// Asks whether the replica is disputed.
     IsDisputed,
 }
 

@@ -136,8 +136,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendSession<'_, S> {
 
     /// Whether another append may follow the unanswered ones.
     fn has_room(&self) -> bool {
-        self.peer.pipelines()
-            && !self.input.is_done()
+        !self.input.is_done()
             && self.sent.len() < APPENDS_IN_FLIGHT_MAX
             && self.sent.back().is_none_or(|sent| !sent.is_cut)
             && self.sent.iter().map(|sent| sent.len_bytes).sum::<usize>() < self.window_bytes

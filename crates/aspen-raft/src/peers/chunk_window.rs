@@ -12,18 +12,16 @@ pub(crate) const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 const _: () = assert!(CHUNK_BYTES_MAX + 1024 < aspen_core::MESSAGE_BYTES_MAX);
 
 /// How many chunks may be in flight: 160 MiB/s at a round trip of 50 ms.
-pub(crate) const CHUNKS_IN_FLIGHT_MAX: usize = 8;
+const CHUNKS_IN_FLIGHT_MAX: usize = 8;
 
 /// The window grows only while chunks take less than this. On a slow link, more of them would only
 /// wait in memory.
 const CHUNK_TIME_TARGET: Duration = Duration::from_millis(500);
 
-/// Calls `transfer` for each chunk of a file, with up to `window_max` calls in flight. Stops at the
-/// first error.
+/// Calls `transfer` for each chunk of a file, several at a time. Stops at the first error.
 pub(crate) async fn transfer_chunks<E, F: Future<Output = Result<(), E>>>(
     len_bytes: u64,
     chunk_bytes: usize,
-    window_max: usize,
     transfer: impl Fn(Range<u64>) -> F,
 ) -> Result<(), E> {
     let mut offsets = (0..len_bytes).step_by(chunk_bytes);
@@ -38,7 +36,7 @@ pub(crate) async fn transfer_chunks<E, F: Future<Output = Result<(), E>>>(
         }
         let Some(took) = in_flight.next().await else { return Ok(()) };
         let wanted = if took? < CHUNK_TIME_TARGET { window + 1 } else { window - 1 };
-        window = wanted.clamp(1, window_max);
+        window = wanted.clamp(1, CHUNKS_IN_FLIGHT_MAX);
     }
 }
 
@@ -49,9 +47,9 @@ mod tests {
     use super::*;
 
     /// Returns the most chunks that were in flight, and the bytes of all.
-    async fn transfer(window_max: usize, chunk_time: Duration) -> (usize, u64) {
+    async fn transfer(chunk_time: Duration) -> (usize, u64) {
         let (active, peak, bytes) = (&Cell::new(0), &Cell::new(0), &Cell::new(0));
-        let result = transfer_chunks(995, 10, window_max, |chunk| async move {
+        let result = transfer_chunks(995, 10, |chunk| async move {
             assert_eq!(bytes.replace(chunk.end), chunk.start);
             active.set(active.get() + 1);
             peak.set(peak.get().max(active.get()));
@@ -65,8 +63,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_window_opens_to_its_limit_unless_the_link_is_slow() {
-        assert_eq!(transfer(8, CHUNK_TIME_TARGET / 10).await, (8, 995));
-        assert_eq!(transfer(1, CHUNK_TIME_TARGET / 10).await, (1, 995));
-        assert_eq!(transfer(8, CHUNK_TIME_TARGET * 2).await, (1, 995));
+        assert_eq!(transfer(CHUNK_TIME_TARGET / 10).await, (8, 995));
+        assert_eq!(transfer(CHUNK_TIME_TARGET * 2).await, (1, 995));
     }
 }

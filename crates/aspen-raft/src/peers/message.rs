@@ -36,18 +36,14 @@ pub(crate) enum MessageKind {
     /// `RepairMessage` → `RepairReply`.
     Repair = 11,
     /// Like `Append`, but sent before the previous append was answered, which it may overtake.
-    /// Versions before 0.1.2 reject it.
     PipelinedAppend = 12,
-    /// The id of a transfer whose chunks may arrive in any order → nothing. Versions before 0.1.2
-    /// reject it.
+    /// The id of a transfer whose chunks may arrive in any order → nothing.
     SnapshotAnyOrder = 13,
-    /// [`FollowerState`] → [`ReadIndexReply`], for a linearizable read. Versions before 0.1.2
-    /// reject it.
+    /// [`FollowerState`] → [`ReadIndexReply`], for a linearizable read.
     ReadIndexWithVote = 14,
-    /// `Survey` → `Condition`. Versions before 0.1.3 reject it.
+    /// `Survey` → `Condition`.
     Survey = 15,
-    /// The bytes of entries per second that a lagging follower asks for → nothing. Versions before
-    /// 0.1.4 reject it.
+    /// The bytes of entries per second that a lagging follower asks for → nothing.
     ApplyRate = 16,
     /// Nothing → the wall clock in Unix milliseconds. Versions before 0.2.0 reject it.
     Time = 17,

@@ -18,7 +18,7 @@ use crate::adapter::snapshot_data::{SnapshotData, file_covering, meta_of};
 use crate::adapter::types::{LogId, Snapshot, TypeConfig, Vote};
 use crate::adapter::wire::WireVote;
 use crate::options::RaftOptions;
-use crate::peers::chunk_window::{CHUNK_BYTES_MAX, CHUNKS_IN_FLIGHT_MAX, transfer_chunks};
+use crate::peers::chunk_window::{CHUNK_BYTES_MAX, transfer_chunks};
 use crate::peers::message::{MessageKind, SnapshotBegin, SnapshotChunk, SnapshotFinish};
 use crate::peers::message_checks::check_answered_vote;
 use crate::peers::snapshot_pacing::SnapshotPacing;
@@ -109,8 +109,9 @@ impl SnapshotSender {
         if runtime::buggify("raft-snapshot-small-chunk") {
             chunk_bytes = chunk_bytes.min((file.len_bytes / SIMULATED_CHUNKS) as usize + 1);
         }
-        let overlaps = file.len_bytes > chunk_bytes as u64 && self.allow_any_order().await;
-        let window_max = if overlaps { CHUNKS_IN_FLIGHT_MAX } else { 1 };
+        if file.len_bytes > chunk_bytes as u64 {
+            self.ask::<_, ()>(MessageKind::SnapshotAnyOrder, &self.transfer).await?;
+        }
         let send = |chunk: Range<u64>| async move {
             let offset = chunk.start;
             if chunk.end == file.len_bytes && runtime::buggify("raft-snapshot-interrupted") {
@@ -126,12 +127,7 @@ impl SnapshotSender {
             self.retained_log.retain_after(self.link.target(), needed);
             Ok(())
         };
-        transfer_chunks(file.len_bytes, chunk_bytes, window_max, send).await
-    }
-
-    /// Returns whether the follower accepts chunks in any order. Older versions do not.
-    async fn allow_any_order(&self) -> bool {
-        self.ask::<_, ()>(MessageKind::SnapshotAnyOrder, &self.transfer).await.is_ok()
+        transfer_chunks(file.len_bytes, chunk_bytes, send).await
     }
 
     async fn finish(&self, sent: &Vote, len_bytes: u64) -> SendResult<Vote> {

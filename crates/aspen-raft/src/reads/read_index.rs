@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use aspen_core::{Lane, NodeId, PeerRejection, PeerRequest, ReadError, TransportError, runtime};
+use aspen_core::{Lane, NodeId, PeerRequest, ReadError, TransportError, runtime};
 use openraft::errors::{LinearizableReadError, QuorumNotEnough, RaftError};
 use openraft::{LinearizerOption, ReadPolicy};
 
@@ -19,9 +19,6 @@ use crate::replica::Replica;
 
 /// How long a follower waits for its leader's read index before it looks for the present leader.
 const READ_INDEX_RETRY: Duration = Duration::from_secs(1);
-
-/// How long a follower keeps its vote to itself after an older leader has rejected the message.
-const OLD_LEADER_TIME: Duration = Duration::from_secs(60);
 
 pub(super) async fn read_index(replica: &Replica, lease: bool) -> Result<u64, ReadError> {
     match replica.is_leader() {
@@ -118,8 +115,7 @@ async fn remote_index(replica: &Replica, lease: bool) -> Result<u64, ReadError> 
 }
 
 async fn question(replica: &Replica, lease: bool) -> Result<PeerRequest, ReadError> {
-    let has_old_leader = replica.old_leader_until.lock().is_some_and(|it| runtime::now() < it);
-    let (kind, payload) = if lease || has_old_leader {
+    let (kind, payload) = if lease {
         (MessageKind::ReadIndex, message::encode(&ReadIndexMessage { lease }))
     } else {
         // The metrics could lack a vote that has already been granted.
@@ -137,12 +133,8 @@ async fn question(replica: &Replica, lease: bool) -> Result<PeerRequest, ReadErr
 async fn ask_leader(replica: &Replica, leader: NodeId, lease: bool) -> Result<u64, ReadError> {
     let patience = READ_INDEX_RETRY + replica.vitals.answer_delay();
     let timeout = replica.options.read_timeout().min(patience);
-    let call = |request| replica.transport.call(leader, Lane::Consensus, request, timeout);
-    let mut answer = call(question(replica, lease).await?).await;
-    if let Err(TransportError::Rejected { rejection: PeerRejection::Malformed(_), .. }) = answer {
-        *replica.old_leader_until.lock() = Some(runtime::now() + OLD_LEADER_TIME);
-        answer = call(question(replica, lease).await?).await;
-    }
+    let request = question(replica, lease).await?;
+    let answer = replica.transport.call(leader, Lane::Consensus, request, timeout).await;
     let answer = answer.map_err(|error| unreachable_leader(leader, &error))?;
     match message::decode(&answer).map_err(|error| ReadError::Bug(error.to_string()))? {
         ReadIndexReply::Index(index, notice) => {

@@ -66,8 +66,11 @@ impl RetainedLog {
     }
 
     /// Returns, once, whether a member's append stream must end before the entry at `next`.
+    /// Appends beyond the purge leave it pending, because the stream may restart before them.
     pub(crate) fn take_interruption(&self, member: NodeId, next: u64) -> bool {
-        self.interrupted.lock().remove(&member).is_some_and(|upto| next <= upto.get())
+        let mut interrupted = self.interrupted.lock();
+        interrupted.get(&member).is_some_and(|upto| next <= upto.get())
+            && interrupted.remove(&member).is_some()
     }
 
     /// The last entry that none of these members needs; `None` when no member is catching up.

@@ -12,9 +12,8 @@ use aspen_raft::{Group, RaftOptions};
 use futures_util::future::{join, join_all};
 
 use crate::cluster::*;
-use crate::network::Verdict;
 use crate::state_double::StateDouble;
-use crate::wire::{APPLY_RATE, PIPELINED_APPEND, SNAPSHOT_BEGIN, SNAPSHOT_CHUNK};
+use crate::wire::{APPLY_RATE, SNAPSHOT_BEGIN, SNAPSHOT_CHUNK};
 
 const WRITE_BYTES: u64 = 4_000;
 
@@ -91,17 +90,6 @@ impl Trio {
         self.cluster.network.isolate(NodeId::new(self.follower));
         self.write_for(seconds).await;
         self.cluster.network.heal();
-    }
-
-    /// Rejects a kind of message as malformed, as older versions do.
-    fn reject(&self, kind: u8) {
-        self.cluster.network.intercept(move |envelope| {
-            if envelope.kind == kind {
-                Verdict::Replace(Vec::new().into())
-            } else {
-                Verdict::Deliver
-            }
-        });
     }
 
     fn delay(&self, cause: &str) -> Duration {
@@ -217,16 +205,6 @@ async fn slow_follower_with_thousands_of_unapplied_entries_answers_every_message
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_stops_reporting_to_an_older_leader() {
-    let trio = Trio::new(100, RaftOptions::default()).await;
-    trio.reject(APPLY_RATE);
-    trio.set_speed(trio.follower, 60);
-    assert!(trio.write_for(3).await >= 90);
-    assert_eq!(trio.cluster.network.sent(APPLY_RATE), 1);
-    trio.cluster.converge().await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_returning_follower_catches_up_from_the_log_and_slows_nobody() {
     let trio = Trio::with_short_log(1_000).await;
     trio.set_speed(trio.follower, 80);
@@ -269,8 +247,6 @@ async fn both_logs_stay_bounded_if_a_follower_never_catches_up() {
 #[tokio::test(start_paused = true)]
 async fn a_follower_on_a_slow_link_slows_nobody_and_cannot_prevent_a_purge() {
     let trio = Trio::with_short_log(0).await;
-    // Small appends would overtake large ones, and end the stream.
-    trio.reject(PIPELINED_APPEND);
     trio.write_for(1).await;
     // The rate limits only large messages, such as the append with this backlog.
     trio.write_without_follower(2).await;

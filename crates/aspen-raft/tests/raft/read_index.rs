@@ -5,11 +5,10 @@ use std::time::Duration;
 use aspen_core::Consistency::Linearizable;
 use aspen_core::{ClusterController, NodeId, codec, runtime};
 use aspen_raft::RaftOptions;
-use bytes::Bytes;
 
 use crate::cluster::*;
 use crate::network::Verdict;
-use crate::wire::{APPEND, LogId, READ_INDEX, READ_INDEX_WITH_VOTE, TRANSFER_LEADER, Vote};
+use crate::wire::{APPEND, LogId, READ_INDEX_WITH_VOTE, TRANSFER_LEADER, Vote};
 
 type FollowerState = (Vote, Option<LogId>);
 
@@ -41,24 +40,6 @@ async fn a_follower_counts_once_and_only_with_the_leaders_vote_and_its_whole_log
     assert!(!reads_without_heartbeats(5, |_| {}).await);
     assert!(!reads_without_heartbeats(3, |(vote, _)| vote.0 += 1).await);
     assert!(!reads_without_heartbeats(3, |(_, last)| last.as_mut().unwrap().2 -= 1).await);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_rejects_the_vote_is_asked_the_old_way() {
-    let cluster = written(3).await;
-    let follower = cluster.group(cluster.follower().await);
-    cluster.network.intercept(|message| match message.kind {
-        READ_INDEX_WITH_VOTE => Verdict::Replace(Bytes::new()),
-        _ => Verdict::Deliver,
-    });
-    let before = cluster.network.sent(READ_INDEX_WITH_VOTE);
-    for _ in 0..3 {
-        read(&follower, "k", Linearizable).await.unwrap();
-    }
-    assert_eq!(
-        [READ_INDEX_WITH_VOTE, READ_INDEX].map(|it| cluster.network.sent(it)),
-        [before + 1, 3]
-    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -229,19 +229,6 @@ async fn a_learner_catches_up_while_more_is_written_than_the_log_keeps() {
     wait_converged(&cluster, 2).await;
 }
 
-/// Older versions reject the message as malformed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_needs_its_chunks_in_order_gets_the_snapshot() {
-    let (mut cluster, _, lagging) = one_lagging().await;
-    cluster.network.intercept(|envelope| match envelope.kind {
-        SNAPSHOT_ANY_ORDER => Verdict::Replace(Vec::new().into()),
-        _ => Verdict::Deliver,
-    });
-    cluster.start(lagging).await;
-    wait_converged(&cluster, lagging).await;
-    assert!(cluster.network.sent(SNAPSHOT_ANY_ORDER) > 0);
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dispute_keeps_a_snapshot_in_flight_from_being_installed() {
     dispute_during(SNAPSHOT_CHUNK).await;

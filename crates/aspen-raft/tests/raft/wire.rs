@@ -13,12 +13,10 @@ pub(crate) const APPEND: u8 = 1;
 pub(crate) const VOTE: u8 = 2;
 pub(crate) const PRE_VOTE: u8 = 3;
 pub(crate) const TRANSFER_LEADER: u8 = 4;
-pub(crate) const READ_INDEX: u8 = 5;
 pub(crate) const SNAPSHOT_BEGIN: u8 = 6;
 pub(crate) const SNAPSHOT_CHUNK: u8 = 7;
 pub(crate) const SNAPSHOT_FINISH: u8 = 8;
 pub(crate) const PIPELINED_APPEND: u8 = 12;
-pub(crate) const SNAPSHOT_ANY_ORDER: u8 = 13;
 pub(crate) const READ_INDEX_WITH_VOTE: u8 = 14;
 pub(crate) const APPLY_RATE: u8 = 16;
 

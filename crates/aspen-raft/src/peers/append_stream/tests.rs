@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{GroupId, Lane, NodeId, PeerRejection, PeerRequest, Transport, TransportError};
+use aspen_core::{GroupId, Lane, NodeId, PeerRequest, Transport, TransportError};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -173,24 +173,6 @@ async fn an_append_that_overtook_another_ends_the_stream_without_a_conflict() {
     follower.reply(1, AppendReply::Conflict);
     follower.reply(0, AppendReply::Success);
     assert_eq!(answers.ready(), (vec![1], true));
-}
-
-#[tokio::test]
-async fn an_older_follower_gets_one_append_at_a_time() {
-    let (mut peer, follower) = pair(4).await;
-    let mut answers = Answers::to(&mut peer, vec![entry(1), entry(2)]).await;
-    answers.ready();
-    follower.reply(0, AppendReply::Success);
-    let rejection = PeerRejection::Malformed("unknown message kind 12".to_owned());
-    follower.send(1, Err(TransportError::Rejected { node: NodeId::new(2), rejection }));
-    assert_eq!(answers.ready(), (vec![1], true));
-    drop(answers);
-    let mut answers = Answers::to(&mut peer, vec![entry(2), entry(3)]).await;
-    answers.ready();
-    assert_eq!(follower.kinds()[2..], [APPEND]);
-    follower.reply(2, AppendReply::Success);
-    assert_eq!(answers.ready(), (vec![2], false));
-    assert_eq!(follower.kinds()[2..], [APPEND, APPEND]);
 }
 
 #[tokio::test]
