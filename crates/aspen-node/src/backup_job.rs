@@ -21,8 +21,7 @@ pub(crate) fn validate(settings: &Config) -> Result<(), ConfigError> {
     if settings.backup_every_ms < 1_000 {
         return Err(ConfigError::invalid("backup_every_ms", "must be at least 1000"));
     }
-    let schedule =
-        |of: &Config| (of.backup_every_ms, of.backup_keep_ms, of.backup_continuous);
+    let schedule = |of: &Config| (of.backup_every_ms, of.backup_keep_ms, of.backup_continuous);
     let problem = match settings.backup_to.as_deref() {
         None if schedule(settings) == schedule(&Config::default()) => return Ok(()),
         None => "is required by the other backup settings",
@@ -34,9 +33,7 @@ pub(crate) fn validate(settings: &Config) -> Result<(), ConfigError> {
 }
 
 /// Returns the destination, without contacting it.
-pub(crate) async fn destination(
-    settings: &Config,
-) -> Result<Option<Location>, crate::StartError> {
+pub(crate) async fn destination(settings: &Config) -> Result<Option<Location>, crate::StartError> {
     let Some(to) = settings.backup_to.clone() else { return Ok(None) };
     #[cfg(feature = "s3")]
     let location =

@@ -110,8 +110,8 @@ mod telemetry;
 pub use config::Layers;
 #[cfg(not(madsim))]
 pub use config::{
-    AddressList, Config, ConfigError, DiscoverSetting, LogFormat, PeerList,
-    ReachSetting, SecretText, Setting, settings,
+    AddressList, Config, ConfigError, DiscoverSetting, LogFormat, PeerList, ReachSetting,
+    SecretText, Setting, settings,
 };
 #[cfg(not(madsim))]
 pub use node::{MemoryNode, Node, NodeBuilder};

@@ -20,5 +20,5 @@ mod sample;
 pub(crate) use http::serve;
 pub(crate) use sample::Monitor;
 
-use prometheus::{Family, Labels};
+use prometheus::Family;
 use report::{GroupSample, Report};

@@ -36,9 +36,7 @@ use crate::data_dir::{DataDir, DataDirError, Stage};
 use crate::disk_guard::FileSystemProbe;
 use crate::peers::join::succeeds;
 use crate::tasks::save_ticket;
-use crate::{
-    Config, NodeBuilder, StartError, backup_job, monitoring as ops, recovery,
-};
+use crate::{Config, NodeBuilder, StartError, backup_job, monitoring as ops, recovery};
 
 pub use init::init_cluster;
 use memory::NodeMemory;
@@ -207,7 +205,8 @@ impl Started {
         self.config.id = id;
         drop(network);
         self.close_network().await;
-        let (mut backoff, deadline) = (runtime::Backoff::new(100, 2_000), runtime::now() + REBIND_TIMEOUT);
+        let (mut backoff, deadline) =
+            (runtime::Backoff::new(100, 2_000), runtime::now() + REBIND_TIMEOUT);
         loop {
             match self.open_network().await {
                 Err(StartError::Bind(_)) if backoff.wait(deadline).await => {}
@@ -227,8 +226,7 @@ impl Started {
             let net = self.filtered.insert(RestrictedNet::filtered(net, Firewall::default()));
             return Ok((net.clone(), net.clone()));
         }
-        let net =
-            self.net.insert(network::bind(&self.config, &self.dir).await?).clone();
+        let net = self.net.insert(network::bind(&self.config, &self.dir).await?).clone();
         #[cfg(feature = "discovery")]
         discovery::start_lookups(&self.config, net.clone()).await?;
         if let NetworkMode::Filtered(firewall) = &self.network {

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use aspen_core::{
-Command, GroupId, InternalCommand, LogIndex, NodeId, NodeRecord, Proposal, Reply, Term,
+    Command, GroupId, InternalCommand, LogIndex, NodeId, NodeRecord, Proposal, Reply, Term,
 };
 use aspen_storage::state::apply::log_batch;
 use aspen_storage::{AppliedState, GroupLog, StateMachine};
@@ -15,9 +15,7 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use crate::adapter::log::LogAdapter;
 use crate::adapter::state_machine::to_entry;
-use crate::adapter::types::{
-    LeaderId, LogId, Member, Membership, Payload, RaftEntry, Vote,
-};
+use crate::adapter::types::{LeaderId, LogId, Member, Membership, Payload, RaftEntry, Vote};
 use crate::adapter::wire::{self, Malformed};
 use crate::error::OpenError;
 use crate::writes::proposer::encode_batch;

@@ -8,10 +8,10 @@ use std::time::Duration;
 use aspen_core::request::integrity::{Pace, Verification};
 use aspen_core::runtime::{self, Elapsed};
 use aspen_core::{
-    Command, GroupId, GroupMetrics, InternalCommand, LeaseId, LeaseRequest, LeaseResponse, LogIndex, NodeId,
-    NodeRecord, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError, ReadReply,
-    ReadRequest, Reply, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, Term,
-    TransactionId, Validation, WriteError,
+    Command, GroupId, GroupMetrics, InternalCommand, LeaseId, LeaseRequest, LeaseResponse,
+    LogIndex, NodeId, NodeRecord, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError,
+    ReadReply, ReadRequest, Reply, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest,
+    Term, TransactionId, Validation, WriteError,
 };
 use aspen_storage::StateMachine;
 use futures_util::future::BoxFuture;
@@ -102,8 +102,7 @@ impl Group {
             if let Err(error) = needs.before(&self.leases).await {
                 return vec![Err(error); proposals.len()];
             }
-            let results =
-                admission::propose(&self.leases, &self.proposer, proposals).await;
+            let results = admission::propose(&self.leases, &self.proposer, proposals).await;
             needs.after(&self.leases).await;
             results
         })

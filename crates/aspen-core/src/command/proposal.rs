@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::bounded::bounded_by;
 use crate::{
-    ClientId, CommitStep, EXPIRE_LEASES_MAX, InternalCommand, LeaseId, LoadStep, Revision, SessionStamp, Transaction,
+    ClientId, CommitStep, EXPIRE_LEASES_MAX, InternalCommand, LeaseId, LoadStep, Revision,
+    SessionStamp, Transaction,
 };
 
 /// How many proposals one log entry may carry. Leaders batch far fewer; the limit bounds the cost

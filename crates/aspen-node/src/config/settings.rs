@@ -112,8 +112,8 @@ const fn dashed<const N: usize>(name: &str) -> [u8; N] {
     bytes
 }
 
-/// Generates [`Config`], its defaults and the names in all layers from one list, so that they cannot
-/// differ. A line that ends with `setter` also gets a method of its name on [`NodeBuilder`].
+/// Generates [`Config`], its defaults and the names in all layers from one list, so that they
+/// cannot differ. A line that ends with `setter` also gets a method of its name on [`NodeBuilder`].
 macro_rules! settings {
     (@setter [] $($rest:tt)*) => {};
     (@setter [setter] $name:ident, $type:ty, $($doc:literal)+) => {

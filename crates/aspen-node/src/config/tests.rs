@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use super::{
-    AddressList, Config, ConfigError, Kind, Layers, LogFormat, ReachSetting, SETTINGS,
-    SecretText,
+    AddressList, Config, ConfigError, Kind, Layers, LogFormat, ReachSetting, SETTINGS, SecretText,
 };
 
 fn valid() -> Config {

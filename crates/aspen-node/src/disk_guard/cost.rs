@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use aspen_core::etcd::{EtcdCommand, Keys, Step};
 use aspen_core::{
-    Command, InternalCommand, DELETE_RANGE_KEYS_MAX, Key, KeyRange, LEASE_KEYS_MAX, LeaseId, Operation, Projection,
-    SCAN_RESULTS_MAX, ScanRequest,
+    Command, DELETE_RANGE_KEYS_MAX, InternalCommand, Key, KeyRange, LEASE_KEYS_MAX, LeaseId,
+    Operation, Projection, SCAN_RESULTS_MAX, ScanRequest,
 };
 use aspen_storage::StateMachine;
 use aspen_storage::state::{DiskAccount, DiskCharge, StateFormat};

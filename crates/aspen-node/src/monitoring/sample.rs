@@ -13,9 +13,7 @@ use futures_util::future::{join, join_all};
 
 use super::disk_checks::DiskChecks;
 use super::http::{Response, Status};
-use super::{
-    Family, GroupSample, Report, contention_metrics, integrity_metrics, new_node,
-};
+use super::{Family, GroupSample, Report, contention_metrics, integrity_metrics, new_node};
 use crate::core::Core;
 use crate::disk_guard::DiskUsage;
 use crate::upgrade;

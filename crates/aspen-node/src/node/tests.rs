@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use aspen_core::{
-    Applied, Caller, ClientRequest, ClientResponse, Command, ErrorKind, GroupId, Key, Operation,
-    Reply, Rights, ShardId, Transaction, Value, WriteError, runtime,
+    Applied, Caller, ClientRequest, ClientResponse, Command, ErrorKind, GroupId, InternalCommand,
+    Key, Operation, Reply, Rights, ShardId, Transaction, Value, WriteError, runtime,
 };
 
 use aspen_layers::document::{CollectionOptions, Collections, DocumentIndex};
@@ -54,7 +54,9 @@ async fn process_a_full_disk_stops_puts_and_nothing_else() {
 
     dial.0.store(96, Ordering::Relaxed);
     wait_for(&node, DiskLevel::Full).await;
-    let error = propose(&node, Operation::put(key.clone(), value.clone())).await.unwrap_err();
+    let success = vec![Operation::put(key.clone(), value.clone())];
+    let put = Command::Transaction(Transaction { success, ..Transaction::default() });
+    let error = propose(&node, put, Rights::Write).await.unwrap_err();
     assert_eq!((error.kind(), error.applied), (ErrorKind::Unavailable, Applied::No), "{error}");
     assert!(error.to_string().contains("96 %"), "{error}");
     assert!(store.get(key.clone()).await.unwrap().is_some());
@@ -63,6 +65,17 @@ async fn process_a_full_disk_stops_puts_and_nothing_else() {
     dial.0.store(50, Ordering::Relaxed);
     wait_for(&node, DiskLevel::Normal).await;
     store.set(key, value).await.unwrap();
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_not_even_an_admin_in_the_process_proposes_an_internal_command() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, _) = start(dir.path()).await;
+    let dispute = InternalCommand::Dispute { is_open: true }.into();
+    let error = propose(&node, dispute, Rights::Admin).await.unwrap_err();
+    assert_eq!((error.kind(), error.applied), (ErrorKind::Invalid, Applied::No), "{error}");
+    assert!(error.to_string().contains("only a node proposes"), "{error}");
     node.shutdown().await;
 }
 
@@ -109,15 +122,11 @@ async fn process_everything_can_be_removed_from_a_full_disk() {
 }
 
 /// A write without the retries that a client makes.
-async fn propose(node: &Node, operation: Operation) -> Result<Reply, WriteError> {
-    let transaction = Transaction { success: vec![operation], ..Transaction::default() };
-    let request = ClientRequest::Propose {
-        group: GroupId::shard(ShardId::new(0)),
-        session: None,
-        command: Command::Transaction(transaction),
-    };
+async fn propose(node: &Node, command: Command, rights: Rights) -> Result<Reply, WriteError> {
+    let group = GroupId::shard(ShardId::new(0));
+    let request = ClientRequest::Propose { group, session: None, command };
     let endpoint = node.composed.core().endpoint;
-    let caller = Caller { endpoint, rights: Rights::Write, expires_ms: None };
+    let caller = Caller { endpoint, rights, expires_ms: None };
     let answers = node.composed.requests().handle(caller, vec![request]).await;
     match answers.into_iter().next() {
         Some(ClientResponse::Propose(result)) => result,

@@ -16,10 +16,10 @@ use std::sync::{Arc, Weak};
 use aspen_core::request::RequestError;
 use aspen_core::request::etcd::{DefragmentEtcd, ProposeEtcd};
 use aspen_core::{
-    Caller, ClientRequest, ClientResponse, Command, Consistency, GroupId, InternalCommand, InvalidRequest, LeaseRequest,
-    LeaseResponse, PartsReply, PartsRequest, Proposal, ReadError, ReadRequest, Reply, ScanRequest,
-    SessionStamp, SqlError, SqlReply, SqlRequest, Validation, WatchPoll, WatchPollError,
-    WatchReply, WriteError, WriteFailure, runtime,
+    Caller, ClientRequest, ClientResponse, Command, Consistency, GroupId, InternalCommand,
+    InvalidRequest, LeaseRequest, LeaseResponse, PartsReply, PartsRequest, Proposal, ReadError,
+    ReadRequest, Reply, ScanRequest, SessionStamp, SqlError, SqlReply, SqlRequest, Validation,
+    WatchPoll, WatchPollError, WatchReply, WriteError, WriteFailure, runtime,
 };
 use aspen_raft::Group;
 use futures_util::future::{BoxFuture, join_all, join3};
@@ -28,8 +28,8 @@ use self::closed_shard::RestoreGuard;
 use self::contended_writes::{propose_in_turn, refuse_for_reads};
 use super::Service;
 use super::cluster::control;
-use super::cross_shard::waiting_snapshots::SnapshotLock;
 use super::cross_shard::client_clocks;
+use super::cross_shard::waiting_snapshots::SnapshotLock;
 use crate::contention::led_shard;
 use crate::core::Core;
 use crate::counters::foreground::Served;

@@ -8,7 +8,7 @@ use aspen_core::{GroupId, runtime};
 use aspen_raft::OpenError;
 use aspen_storage::own_files::OpenedPath;
 use aspen_storage::state::StateFormat;
-use aspen_storage::{GroupLog, LogError, RedbLogStore, StateError, StateMachine};
+use aspen_storage::{GroupLog, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
@@ -161,9 +161,7 @@ impl Storage {
         };
         let mut damaged = self.damaged.lock();
         match &opened {
-            Err(StateError::Corrupt(reason)) => {
-                damaged.insert(group, reason.clone())
-            }
+            Err(StateError::Corrupt(reason)) => damaged.insert(group, reason.clone()),
             _ => damaged.remove(&group),
         };
         Ok(opened)

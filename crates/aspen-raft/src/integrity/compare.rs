@@ -19,10 +19,7 @@ const REPLICA_PATIENCE: Duration = Duration::from_secs(20);
 
 const FLUSH_PATIENCE: Duration = Duration::from_secs(120);
 
-pub(crate) async fn compare(
-    group: &Group,
-    pace: Pace,
-) -> Result<Verification, WriteError> {
+pub(crate) async fn compare(group: &Group, pace: Pace) -> Result<Verification, WriteError> {
     let replica = &*group.replica;
     if !replica.is_leader() {
         return Err(WriteError::not_applied(WriteFailure::NotLeader(replica.not_leader())));

@@ -6,9 +6,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use aspen_core::{InternalCommand, LogIndex};
 use aspen_core::request::integrity::Pace;
 use aspen_core::runtime::{self, Instant};
+use aspen_core::{InternalCommand, LogIndex};
 use aspen_storage::state::apply::log_batch;
 use aspen_storage::state::{CopyId, DigestScan, StateDigest};
 use aspen_storage::{StateError, StateMachine};

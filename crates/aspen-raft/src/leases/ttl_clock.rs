@@ -12,7 +12,7 @@ use aspen_core::{
     BATCH_PROPOSALS_MAX, Command, CommitStep, InternalCommand, LeaseId, Proposal, ReadError,
     WriteFailure,
 };
-use aspen_storage::state::apply::log_batch::Section;
+use aspen_storage::state::apply::log_batch::EntrySection;
 
 use super::clock::{LeaseKeeper, leading};
 use super::expiry::write_in_term;
@@ -121,10 +121,11 @@ pub(crate) fn start_of_ttls(keeper: &LeaseKeeper, proposals: &[Proposal]) -> Opt
     if !proposals.iter().any(|it| may_set_ttl(&it.command)) || runtime::planted("ttls-restart") {
         return None;
     }
-    let sections = || proposals.iter().map(Section::of);
+    let sections = || proposals.iter().map(EntrySection::of);
     // A dispute must be last in its entry.
-    let has_room = sections().filter(|it| *it == Section::Internal).count() < BATCH_PROPOSALS_MAX
-        && sections().all(|it| it != Section::Dispute);
+    let has_room = sections().filter(|it| *it == EntrySection::Internal).count()
+        < BATCH_PROPOSALS_MAX
+        && sections().all(|it| it != EntrySection::Dispute);
     let (clock_ms, unix_ms) = keeper.with_keys(|keys| keys.date(BootInstant::now()))?;
     let command = InternalCommand::StartTtls { clock_ms, unix_ms: unix_ms? };
     (has_room && keeper.replica.is_upgrade_finished()).then(|| command.into())

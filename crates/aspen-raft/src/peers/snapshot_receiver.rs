@@ -177,7 +177,9 @@ fn malformed(error: impl ToString) -> PeerRejection {
 
 fn invalid_file(error: StateError) -> PeerRejection {
     match error {
-        StateError::Corrupt(_) | StateError::Incompatible(_) => malformed(error),
+        StateError::Corrupt(_) | StateError::InUse(_) | StateError::Incompatible(_) => {
+            malformed(error)
+        }
         _ => PeerRejection::Unavailable(error.to_string()),
     }
 }

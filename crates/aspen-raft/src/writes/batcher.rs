@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aspen_core::runtime::Instant;
 use aspen_core::{GroupId, NotLeader, Rejection, Reply, WriteError, WriteFailure, runtime};
-use aspen_storage::state::apply::log_batch::Section;
+use aspen_storage::state::apply::log_batch::EntrySection;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
@@ -248,7 +248,7 @@ async fn carry_out(leases: Arc<LeaseKeeper>, batch: Vec<WaitingProposals>) -> bo
     proposals.extend(ttl_clock::start_of_ttls(&leases, &proposals));
     // For each of the entry's replies, the position of the proposal that it answers.
     let mut positions = Vec::from_iter(0..proposals.len());
-    positions.sort_by_key(|position| Section::of(&proposals[*position]));
+    positions.sort_by_key(|position| EntrySection::of(&proposals[*position]));
     let replies = match encode_batch(proposals) {
         Ok(batch) => {
             throttle::charge(replica, batch.bytes.len());

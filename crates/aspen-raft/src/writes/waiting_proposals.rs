@@ -36,14 +36,7 @@ impl WaitingProposals {
     ) -> Self {
         let len_bytes = proposals.iter().map(proposal_len_bytes).sum();
         let timeline = Timeline::current();
-        Self {
-            proposals,
-            len_bytes,
-            answer,
-            permit,
-            timeline,
-            queued_at: runtime::now(),
-        }
+        Self { proposals, len_bytes, answer, permit, timeline, queued_at: runtime::now() }
     }
 
     /// Returns the number of proposals.

@@ -4,8 +4,8 @@ use std::assert_matches;
 
 use aspen_core::expiry::KeyTtl;
 use aspen_core::{
-    Applied, ClientId, Command, InternalCommand, Key, KeyValue, LeaseId, LoadEntry, LoadId, LoadStep, Proposal,
-    Reply, Revision, SessionStamp, Value, WriteError,
+    Applied, ClientId, Command, InternalCommand, Key, KeyValue, LeaseId, LoadEntry, LoadId,
+    LoadStep, Proposal, Reply, Revision, SessionStamp, Value, WriteError,
 };
 use aspen_raft::Group;
 use futures_util::future::{join, join_all};
@@ -73,7 +73,8 @@ async fn a_load_from_the_reserve_starts_the_ttl_clock_for_an_aged_ttl() {
     let ttl_ms = Some(KeyTtl::Aged { ttl_ms: 60_000, remaining_ms: 30_000 }.encode());
     let entries = vec![LoadEntry::Put { entry, ttl_ms }];
     let step = LoadStep::Add { load: LoadId::new(1), leases: Vec::new(), entries };
-    let (group, command) = (cluster.group(1), InternalCommand::UseLeaseReserve(Command::Load(step)));
+    let (group, command) =
+        (cluster.group(1), InternalCommand::UseLeaseReserve(Command::Load(step)));
     group.propose_one(command.into()).await.unwrap();
     let leases = group.state().leases().await.unwrap();
     assert!(leases.iter().any(|(lease, _)| *lease == LeaseId::TTL_CLOCK), "{leases:?}");

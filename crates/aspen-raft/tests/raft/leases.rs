@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
-    ClientId, ClusterController, Command, Consistency, InternalCommand, KeyRange, LeaseId, LeaseRequest,
-    LeaseResponse, LeaseStatus, LoadId, LoadStep, NodeId, Operation, Proposal, ReadError,
-    Rejection, Reply, Revision, ScanRequest, SessionStamp, Transaction, Value,
+    ClientId, ClusterController, Command, Consistency, InternalCommand, KeyRange, LeaseId,
+    LeaseRequest, LeaseResponse, LeaseStatus, LoadId, LoadStep, NodeId, Operation, Proposal,
+    ReadError, Rejection, Reply, Revision, ScanRequest, SessionStamp, Transaction, Value,
 };
 use aspen_raft::{Group, RaftOptions};
 

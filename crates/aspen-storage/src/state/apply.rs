@@ -23,9 +23,7 @@ mod results;
 mod sessions;
 mod transaction;
 
-use aspen_core::{
-    Command, Proposal, ProposalBatch, Rejection, Reply, Revision, runtime,
-};
+use aspen_core::{Command, Proposal, ProposalBatch, Rejection, Reply, Revision, runtime};
 
 pub use commit::validate;
 pub(super) use results::reply_len_bytes;

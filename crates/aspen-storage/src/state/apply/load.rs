@@ -7,8 +7,9 @@
 mod hand_over;
 
 use aspen_core::{
-    Access, Command, CommitStep, InternalCommand, Key, KeyRange, LEASE_TTL_MS_MAX, LeaseGrant, LeaseId, LoadEntry,
-    LoadId, LoadStep, LockMode, Rejection, Reply, Revision, Span, runtime, wording,
+    Access, Command, CommitStep, InternalCommand, Key, KeyRange, LEASE_TTL_MS_MAX, LeaseGrant,
+    LeaseId, LoadEntry, LoadId, LoadStep, LockMode, Rejection, Reply, Revision, Span, runtime,
+    wording,
 };
 
 use super::leases::{LeaseEffects, check_count};

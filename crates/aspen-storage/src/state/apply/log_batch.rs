@@ -20,7 +20,7 @@ type TrailerItem = (Option<SessionStamp>, Box<InternalCommand>);
 
 /// The parts of an entry, in the order in which they are applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Section {
+pub enum EntrySection {
     /// The commands that clients can send.
     Ordinary,
     /// The internal commands, except for disputes.
@@ -29,7 +29,7 @@ pub enum Section {
     Dispute,
 }
 
-impl Section {
+impl EntrySection {
     /// Returns the section of a proposal.
     pub fn of(proposal: &Proposal) -> Self {
         match proposal.command.internal() {
@@ -40,14 +40,14 @@ impl Section {
     }
 }
 
-/// Encodes a batch. Its proposals will be applied and answered by [`Section`], and within each in
-/// their given order.
+/// Encodes a batch. Its proposals will be applied and answered by [`EntrySection`], and within each
+/// in their given order.
 ///
 /// # Errors
 /// If it exceeds a limit.
 pub fn encode(mut batch: ProposalBatch) -> Result<Bytes, CodecError> {
-    batch.proposals.sort_by_key(Section::of);
-    let end = batch.proposals.partition_point(|it| Section::of(it) == Section::Ordinary);
+    batch.proposals.sort_by_key(EntrySection::of);
+    let end = batch.proposals.partition_point(|it| EntrySection::of(it) == EntrySection::Ordinary);
     let item = |Proposal { session, command }| match command {
         Command::Internal(command) => Some((session, command)),
         _ => None,

@@ -3,9 +3,9 @@
 
 use aspen_core::etcd::{EtcdCommand, Keys, Step};
 use aspen_core::{
-    ClientId, Compare, Conflict, DELETE_RANGE_KEYS_MAX, InternalCommand, Key, KeyRange, Operation, OperationResult,
-    ReadConflict, Rejection, SCAN_RESULTS_MAX, SessionStamp, Transaction, TransactionOutcome,
-    Value, WriteCommand,
+    ClientId, Compare, Conflict, DELETE_RANGE_KEYS_MAX, InternalCommand, Key, KeyRange, Operation,
+    OperationResult, ReadConflict, Rejection, SCAN_RESULTS_MAX, SessionStamp, Transaction,
+    TransactionOutcome, Value, WriteCommand,
 };
 
 use super::*;
@@ -268,7 +268,8 @@ fn only_the_large_delete_of_etcd_deletes_more() {
     fill(&mut tables, DELETE_RANGE_KEYS_MAX, 0);
     operations(&mut tables, vec![put("a")]);
     let whole = || EtcdCommand::Txn(vec![Step::Delete(Keys::Range(KeyRange::all()))]);
-    for (command, left) in [(InternalCommand::Etcd(whole()), 1), (InternalCommand::etcd(whole()), 0)]
+    for (command, left) in
+        [(InternalCommand::Etcd(whole()), 1), (InternalCommand::etcd(whole()), 0)]
     {
         propose(&mut tables, 0, None, command.into());
         assert_eq!(tables.scan_latest(&KeyRange::all(), 1).unwrap().len(), left);

@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use aspen_core::{
-    Command, InternalCommand, KeyRange, LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, OperationResult, ReadConflict, Revision,
-    Transaction, TransactionOutcome, Value,
+    Command, InternalCommand, KeyRange, LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, OperationResult,
+    ReadConflict, Revision, Transaction, TransactionOutcome, Value,
 };
 
 use super::*;

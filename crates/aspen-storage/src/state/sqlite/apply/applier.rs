@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use aspen_core::access::{KeySet, LeaseOwner};
 use aspen_core::{
-    Access, ClientId, Command, LeaseId, Operation, PartsReply, PartsRequest, ProposalBatch, ReadConflict, Reply,
-    Transaction, TransactionId, TransactionPart, Validation, runtime,
+    Access, ClientId, Command, LeaseId, Operation, PartsReply, PartsRequest, ProposalBatch,
+    ReadConflict, Reply, Transaction, TransactionId, TransactionPart, Validation, runtime,
 };
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
@@ -119,8 +119,7 @@ impl Applier {
                 EntryPayload::Batch(bytes) => {
                     let batch = decode(&bytes)?;
                     touch(&mut self.touched, &batch);
-                    answers =
-                        apply_batch(&mut tables, batch).map_err(|it| core.note_error(it))?;
+                    answers = apply_batch(&mut tables, batch).map_err(|it| core.note_error(it))?;
                 }
             }
             self.applied.position = Some(entry.position);

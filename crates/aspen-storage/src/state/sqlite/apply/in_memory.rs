@@ -6,8 +6,8 @@
 
 use aspen_core::etcd::{EtcdCommand, Keys, Step};
 use aspen_core::{
-    Command, CommitStep, InternalCommand, Key, Operation, Proposal, ReadConflict, Reply, Revision, Transaction,
-    runtime,
+    Command, CommitStep, InternalCommand, Key, Operation, Proposal, ReadConflict, Reply, Revision,
+    Transaction, runtime,
 };
 use tokio::sync::mpsc;
 

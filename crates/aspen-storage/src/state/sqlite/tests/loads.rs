@@ -1,8 +1,8 @@
 //! Tests of reads during a load.
 
 use aspen_core::{
-    ClientId, Command, InternalCommand, KeyRange, KeyValue, LoadEntry, LoadId, LoadStep, Projection, Proposal,
-    ProposalBatch, Reply, Revision, ScanRequest, SessionStamp, Value,
+    ClientId, Command, InternalCommand, KeyRange, KeyValue, LoadEntry, LoadId, LoadStep,
+    Projection, Proposal, ProposalBatch, Reply, Revision, ScanRequest, SessionStamp, Value,
 };
 use tokio::sync::oneshot;
 

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aspen_core::{Key, Operation, ShardId, SqlError, SqlReply, SqlRequest, SqlValue, Value};
-use async_trait::async_trait;
 use aspen_sql::ShardedSql;
+use async_trait::async_trait;
 use rusqlite::Connection;
 use rusqlite::types::ValueRef;
 

@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use tokio::sync::RwLock;
 
 use super::Queried;
+use crate::state::SqliteStateMachine;
 use crate::state::StateMachine;
 use crate::state::sqlite::tests::support::{entry, open, transaction};
-use crate::state::SqliteStateMachine;
 
 /// A store whose keys belong to shards by their last byte.
 pub(super) struct Shards {
