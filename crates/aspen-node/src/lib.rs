@@ -29,7 +29,7 @@
 //! ```
 //!
 //! * [`NodeBuilder`] starts a [`Node`] inside any application. The `aspen-node` binary is a thin
-//!   wrapper around this builder and [`NodeOptions`].
+//!   wrapper around this builder and [`Config`].
 //! * A node owns a data directory. `identity.json` records the node's identity and cluster, and a
 //!   lock keeps other processes out. The remaining files are the log, each group's state, and
 //!   caches.
@@ -81,7 +81,6 @@ mod placement;
 mod recovery;
 mod registry;
 mod resize;
-mod retry;
 mod service;
 mod tasks;
 mod upgrade;
@@ -111,8 +110,8 @@ mod telemetry;
 pub use config::Layers;
 #[cfg(not(madsim))]
 pub use config::{
-    AddressList, Config, ConfigError, DiscoverSetting, LogFormat, NodeOptions, PeerList,
-    ReachSetting, SecretText, Setting, settings,
+    AddressList, Config, ConfigError, DiscoverSetting, LogFormat, PeerList, ReachSetting,
+    SecretText, Setting, settings,
 };
 #[cfg(not(madsim))]
 pub use node::{MemoryNode, Node, NodeBuilder};

@@ -2,7 +2,6 @@
 
 mod backup_metrics;
 mod contention_metrics;
-mod deprecated;
 mod disk_checks;
 #[cfg(feature = "etcd")]
 mod etcd_metrics;
@@ -21,5 +20,5 @@ mod sample;
 pub(crate) use http::serve;
 pub(crate) use sample::Monitor;
 
-use prometheus::{Family, Labels};
+use prometheus::Family;
 use report::{GroupSample, Report};

@@ -20,8 +20,6 @@
 //! Architecture invariant: this crate knows nothing about consensus libraries or networking.
 
 mod early_writeback;
-#[doc(hidden)]
-pub mod error_text;
 #[cfg(any(doc, doctest))]
 pub mod guide;
 pub mod log;
@@ -30,10 +28,6 @@ pub mod own_files;
 pub mod state;
 mod sync_mark;
 
-#[doc(hidden)]
-pub use aspen_sql::QueryAccess;
-#[doc(no_inline)]
-pub use aspen_sql::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 pub use early_writeback::start_writeback;
 pub use log::{
     GroupLog, LogCheck, LogDisk, LogError, LogMetrics, LogOptions, LogRecord, LogState,

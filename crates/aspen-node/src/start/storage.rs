@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use aspen_core::{GroupId, runtime};
 use aspen_raft::OpenError;
-use aspen_storage::error_text::{has_advice, without_advice};
 use aspen_storage::own_files::OpenedPath;
-use aspen_storage::{GroupLog, LogError, RedbLogStore, StateError, StateMachine};
+use aspen_storage::{GroupLog, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
@@ -45,7 +44,7 @@ impl Storage {
             let log = RedbLogStore::open_with_reserve(&path)?;
             Ok((log, OpenedPath::new(&path)?))
         };
-        let (log, log_file) = runtime::spawn_blocking(open).await?.map_err(with_advice)?;
+        let (log, log_file) = runtime::spawn_blocking(open).await?.map_err(check::with_advice)?;
         let (path, removed) = (dir.path().to_owned(), dir.removed_groups());
         let (states, damaged) = Default::default();
         let (opened, closing) = ([dir.opened.clone(), log_file], Default::default());
@@ -73,7 +72,7 @@ impl Storage {
                 Ok(state) => drop(self.states.lock().insert(group, state)),
                 Err(StateError::Corrupt(_)) if allows_damage => {}
                 Err(StateError::Corrupt(reason)) => {
-                    let reason = format!("{}; {NO_OTHER_REPLICA}", without_advice(&reason));
+                    let reason = format!("{reason}; {NO_OTHER_REPLICA}");
                     return Err(StartError::State { group, error: StateError::Corrupt(reason) });
                 }
                 Err(error) => return Err(StartError::State { group, error }),
@@ -159,9 +158,7 @@ impl Storage {
         };
         let mut damaged = self.damaged.lock();
         match &opened {
-            Err(StateError::Corrupt(reason)) => {
-                damaged.insert(group, without_advice(reason).to_owned())
-            }
+            Err(StateError::Corrupt(reason)) => damaged.insert(group, reason.clone()),
             _ => damaged.remove(&group),
         };
         Ok(opened)
@@ -237,16 +234,6 @@ impl GroupSource for Storage {
     async fn files(&self, group: GroupId) -> Option<(Arc<dyn GroupLog>, PathBuf)> {
         self.check_directory().await.ok()?;
         Some((self.log.group(group), self.path.join(group.to_string())))
-    }
-}
-
-/// Adds what to do about a damaged log, unless the error says so already.
-fn with_advice(error: LogError) -> LogError {
-    match error {
-        LogError::Corrupt(what) if !has_advice(&what) => {
-            LogError::Corrupt(format!("{what}; {}", check::REPLACE_NODE))
-        }
-        other => other,
     }
 }
 

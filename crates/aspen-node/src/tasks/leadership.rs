@@ -7,7 +7,7 @@ use aspen_core::runtime::{self, Instant};
 use aspen_core::{ClusterController, GroupMetrics, NodeId, ResizePhase};
 use aspen_raft::Group;
 use aspen_sharding::Topology;
-use aspen_sharding::placement::preferred_leaders;
+use aspen_sharding::placement::optimal_leaders;
 
 use crate::core::Core;
 
@@ -74,7 +74,7 @@ fn preferred(core: &Core, group: &Group) -> Option<NodeId> {
     }
     let topology = being_filled(core, group).or_else(|| core.topology())?;
     let placement = topology.shards().iter().find(|placement| placement.group == group.id())?;
-    let node = *preferred_leaders(&topology).get(&placement.shard)?;
+    let node = *optimal_leaders(&topology).get(&placement.shard)?;
     let ready = node != core.node && core.links.peer_online(node);
     (ready && is_ready(&group.metrics(), node)).then_some(node)
 }

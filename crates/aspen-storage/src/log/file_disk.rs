@@ -23,7 +23,7 @@ impl FileDisk {
     /// Opens or creates the file.
     ///
     /// # Errors
-    /// [`LogError::Incompatible`] when another process has it; those of the file system.
+    /// [`LogError::InUse`] when another process has it; those of the file system.
     pub(super) fn open(path: &Path) -> Result<Arc<Self>, LogError> {
         let disk = Self::locked(&absolute(path))?;
         // Also for an existing file, because the sync after its creation may have failed.

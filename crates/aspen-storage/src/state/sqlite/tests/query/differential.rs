@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aspen_core::{Key, Operation, ShardId, SqlError, SqlReply, SqlRequest, SqlValue, Value};
+use aspen_sql::ShardedSql;
 use async_trait::async_trait;
 use rusqlite::Connection;
 use rusqlite::types::ValueRef;
@@ -12,7 +13,6 @@ use rusqlite::types::ValueRef;
 use super::generator::{Generator, PATTERNS};
 use super::shards::Shards;
 use super::{Queried, ask, line, lines, memory};
-use crate::state::ShardedSql;
 use crate::state::StateMachine;
 
 /// Keys that collations and affinities confuse, with values that name other keys.

@@ -9,14 +9,15 @@ use aspen_core::{
     Consistency, KeyRange, Operation, ReadError, Revision, ScanPage, ScanRequest, ShardId,
     SqlError, SqlReply, SqlRequest,
 };
+use aspen_sql::{QueriedShards, ShardedSql};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::sync::RwLock;
 
 use super::Queried;
+use crate::state::SqliteStateMachine;
 use crate::state::StateMachine;
 use crate::state::sqlite::tests::support::{entry, open, transaction};
-use crate::state::{QueriedShards, ShardedSql, SqliteStateMachine};
 
 /// A store whose keys belong to shards by their last byte.
 pub(super) struct Shards {
