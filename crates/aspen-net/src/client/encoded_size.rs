@@ -81,6 +81,8 @@ fn command(command: &Command) -> usize {
         | Command::GrantLease { .. }
         | Command::RevokeLease { .. }
         | Command::PinRevision { .. } => 0,
+        // It fails to encode.
+        Command::Internal(_) => 0,
     }
 }
 

@@ -94,9 +94,9 @@ fn find_or_start(core: &Core, request: VerifyGroup) -> Result<Option<PendingResu
 
 fn start(core: &Core, group: Arc<Group>, pace: Pace) -> PendingResult {
     let (sender, result) = watch::channel(None);
-    let (enabled, counts) = (core.registry().enabled.clone(), core.integrity.verifications.clone());
+    let counts = core.integrity.verifications.clone();
     runtime::spawn(async move {
-        let result = group.verify(pace, &enabled).await;
+        let result = group.verify(pace).await;
         if let Ok(verification) = &result {
             *counts.lock().entry(verification.verdict()).or_default() += 1;
             log(group.id(), verification);

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use aspen_core::{ClusterId, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord};
+use aspen_core::{ClusterId, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, runtime};
 use aspen_net::{JoinError, PeerAddress};
 
 use crate::compose::{Entry, Links};
-use crate::retry::RetryTimer;
 
 /// How long one node may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,7 +92,7 @@ pub(crate) async fn join_through<F: Future<Output = Vec<PeerAddress>>>(
     options: &JoinOptions,
     timeout: Duration,
 ) -> Result<Entry, JoinFailure> {
-    let mut retry = RetryTimer::new(timeout);
+    let (mut backoff, deadline) = (runtime::Backoff::new(100, 2_000), runtime::now() + timeout);
     loop {
         let last = match ask_any(links, &find_peers().await, request, options).await {
             JoinAnswer::Welcome { cluster, nodes } => return Ok(Entry { cluster, nodes }),
@@ -101,7 +100,7 @@ pub(crate) async fn join_through<F: Future<Output = Vec<PeerAddress>>>(
             JoinAnswer::NotNow(cause) => cause,
         };
         tracing::info!(cause = last, "not admitted to the cluster yet");
-        if !retry.pause().await {
+        if !backoff.wait(deadline).await {
             return Err(JoinFailure::Timeout { waited_ms: millis(timeout), last });
         }
     }

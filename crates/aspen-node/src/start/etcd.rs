@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 
 use crate::compose::ComposedNode;
 use crate::config::etcd::{EXPOSED, EtcdSettings, LISTEN, ListenUrl};
-use crate::config::{ConfigError, OpenSettings};
+use crate::config::{Config, ConfigError};
 use crate::core::Core;
 use crate::monitoring::Monitor;
 
@@ -29,25 +29,26 @@ pub(super) struct EtcdListeners {
 impl EtcdListeners {
     /// A node that `founds` its cluster has no users yet.
     pub(super) async fn bind(
-        open: &OpenSettings,
+        config: &Config,
         dir: &Path,
         founds: bool,
     ) -> Result<Option<Self>, ConfigError> {
-        let Some(EtcdSettings { listen, advertise, mut options }) = EtcdSettings::parse(open)?
+        let Some(EtcdSettings { listen, advertise, mut options }) = EtcdSettings::parse(config)?
         else {
             return Ok(None);
         };
         options.temporary_dir = Some(dir.to_owned());
-        options.memory_bytes_max = super::memory::budget(open.memory_bytes_max);
+        options.memory_bytes_max = super::memory::budget(config.memory_bytes_max);
         let mut tls = None;
-        if let Some((cert, key)) = open.etcd_cert_file.clone().zip(open.etcd_key_file.clone()) {
-            let loaded = Tls::load(cert, key, open.etcd_trusted_ca_file.clone()).await;
+        if let Some((cert, key)) = config.etcd_cert_file.clone().zip(config.etcd_key_file.clone()) {
+            let loaded = Tls::load(cert, key, config.etcd_trusted_ca_file.clone()).await;
             let unusable = |error| ConfigError::invalid(LISTEN, format!("cannot use TLS: {error}"));
-            tls = Some(Arc::new(loaded.map_err(unusable)?.names_users(open.etcd_client_cert_auth)));
+            tls =
+                Some(Arc::new(loaded.map_err(unusable)?.names_users(config.etcd_client_cert_auth)));
         }
         let (mut listeners, mut bound, mut public) = (Vec::new(), Vec::new(), Vec::new());
         for url in listen {
-            let (is_exposed, ListenUrl { address, is_tls }) = (url.is_exposed(open), url);
+            let (is_exposed, ListenUrl { address, is_tls }) = (url.is_exposed(config), url);
             if is_exposed && founds {
                 return Err(ConfigError::invalid(LISTEN, EXPOSED));
             } else if is_exposed {
@@ -66,7 +67,7 @@ impl EtcdListeners {
             bound = public;
         }
         let urls = if advertise.is_empty() { bound } else { advertise };
-        Ok(Some(Self { listeners, name: open.etcd_name.clone(), urls, options }))
+        Ok(Some(Self { listeners, name: config.etcd_name.clone(), urls, options }))
     }
 
     pub(super) fn serve(self, node: &ComposedNode, monitor: &Arc<Monitor>) -> Arc<Server> {

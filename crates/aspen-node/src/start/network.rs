@@ -13,21 +13,16 @@ use aspen_net::{Cookie, NetTimings, NodeNet, NodeNetOptions, RateLimits, Reach, 
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::RestrictedNet;
-use crate::config::OpenSettings;
 use crate::data_dir::DataDir;
 use crate::{Config, ConfigError, ReachSetting, SecretText, StartError};
 
 /// Opens the endpoint, at the address of the last run when the system is to choose it.
-pub(super) async fn bind(
-    config: &Config,
-    open: &OpenSettings,
-    dir: &DataDir,
-) -> Result<Arc<NodeNet>, StartError> {
+pub(super) async fn bind(config: &Config, dir: &DataDir) -> Result<Arc<NodeNet>, StartError> {
     let secret = secret_key(dir).await?;
     let cookie = cookie(config).await?;
-    let secondary = secondary_cookie(open, &cookie).await?;
+    let secondary = secondary_cookie(config, &cookie).await?;
     let defaults = NodeNetOptions::new(NodeId::new(config.id), secret, cookie);
-    let budget = super::memory::budget(open.memory_bytes_max);
+    let budget = super::memory::budget(config.memory_bytes_max);
     let inbound_bytes = (budget / 4).max(2 * MESSAGE_BYTES_MAX);
     let options = NodeNetOptions {
         inbound_bytes_max: defaults.inbound_bytes_max.min(inbound_bytes),
@@ -35,8 +30,8 @@ pub(super) async fn bind(
         advertise: config.advertise.0.clone(),
         reach: reach(config),
         timings: NetTimings {
-            connect_timeout_ms: open.connect_timeout_ms,
-            idle_timeout_ms: open.idle_timeout_ms,
+            connect_timeout_ms: config.connect_timeout_ms,
+            idle_timeout_ms: config.idle_timeout_ms,
             ..NetTimings::default()
         },
         ..defaults
@@ -69,8 +64,8 @@ pub(super) async fn listen_tcp(mut address: SocketAddr) -> io::Result<TcpListene
 }
 
 /// Adapts the settings to an offline or private node.
-pub(super) fn prepare_offline(config: &mut Config, open: &OpenSettings) -> Result<(), ConfigError> {
-    if open.seeds.is_some() {
+pub(super) fn prepare_offline(config: &mut Config) -> Result<(), ConfigError> {
+    if config.seeds.is_some() {
         return Err(ConfigError::invalid("seeds", "cannot be used by an offline node"));
     }
     if config.join.is_some() || config.join_file.is_some() || !config.peer.0.is_empty() {
@@ -133,11 +128,8 @@ pub(super) async fn cookie(config: &Config) -> Result<Cookie, StartError> {
     }
 }
 
-async fn secondary_cookie(
-    open: &OpenSettings,
-    primary: &Cookie,
-) -> Result<Option<Cookie>, StartError> {
-    let text = match (&open.secondary_cookie_file, &open.secondary_cookie) {
+async fn secondary_cookie(config: &Config, primary: &Cookie) -> Result<Option<Cookie>, StartError> {
+    let text = match (&config.secondary_cookie_file, &config.secondary_cookie) {
         (Some(path), _) => read_cookie(path).await.map_err(|error| match error {
             StartError::CookieFile { path, detail } => {
                 ConfigError::invalid("secondary_cookie_file", format!("({path}): {detail}")).into()

@@ -75,7 +75,7 @@ fn needed(request: &ClientRequest) -> Rights {
 
 fn needed_by_command(command: &Command) -> Rights {
     match command {
-        Command::Load(_) => Rights::Admin,
+        Command::Load(_) | Command::Internal(_) => Rights::Admin,
         Command::Transaction(_)
         | Command::OpenSession { .. }
         | Command::Compact { .. }

@@ -16,7 +16,7 @@ use aspen_core::{
 use aspen_layers::Namespace;
 use aspen_layers::sql::{SqlCursor, take_namespace, take_revisions};
 use aspen_sharding::ShardedStore;
-use aspen_storage::{QueriedShards, QueryAccess, ShardedSql};
+use aspen_sql::{QueriedShards, QueryAccess, ShardedSql};
 use async_trait::async_trait;
 
 use super::layer_tables;

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 use aspen_layers::Namespace;
 use aspen_layers::sql::LayerTable;
-use aspen_storage::{NamedTable, ReadSnapshot};
+use aspen_sql::{NamedTable, ReadSnapshot};
 
 pub(crate) fn open(
     namespace: &Namespace,

@@ -34,7 +34,7 @@ pub(super) async fn propose(
     for (place, _) in refusals.iter().rev() {
         proposals.remove(*place);
     }
-    let mut results = extended_commits::propose(core, group, proposals).await;
+    let mut results = group.propose(extended_commits::logged_forms(group, proposals)).await;
     for (place, refusal) in refusals {
         results.insert(place.min(results.len()), Err(refusal));
     }

@@ -68,9 +68,10 @@ impl Scope {
                 let router = router(registry, group)?;
                 check_ranges(registry, step).and_then(|()| self.confine_step(group, router, step))
             }
-            Command::Compact { .. } | Command::ExpireLeases { .. } | Command::Load(_) => {
-                Err(self.excludes("commands that affect a whole shard"))
-            }
+            Command::Compact { .. }
+            | Command::ExpireLeases { .. }
+            | Command::Load(_)
+            | Command::Internal(_) => Err(self.excludes("commands that affect a whole shard")),
         };
         verdict.map_err(Refusal::Denied)
     }

@@ -12,7 +12,7 @@ use aspen_core::{
 };
 use aspen_layers::document::{CollectionOptions, Collections, DocumentId, DocumentIndex};
 use aspen_layers::table::TableKeys;
-use aspen_storage::{QueriedShards, ShardedSql};
+use aspen_sql::{QueriedShards, ShardedSql};
 use aspen_txn::Database;
 use async_trait::async_trait;
 use serde_json::{Value as Json, json};

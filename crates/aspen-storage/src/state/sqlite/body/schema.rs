@@ -37,7 +37,6 @@ use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension};
 use super::format::{CHECKSUMS_FORMAT, OLDEST_FORMAT, STATE_FORMAT};
 use super::registers::{Registers, has_row};
 use super::sql::from_sql;
-use crate::error_text::with_advice;
 use crate::state::StateError;
 use crate::state::sqlite::checksums::{vfs, wal};
 use crate::state::sqlite::options::StateOptions;
@@ -260,7 +259,7 @@ fn meta<T: rusqlite::types::FromSql>(
         .ok_or_else(|| foreign(path, &format!("meta has no {name}")))
 }
 
-/// The error for a file that cannot be used, which says what to do.
+/// The error for a file that cannot be used.
 pub(crate) fn foreign(path: &Path, what: &str) -> StateError {
-    StateError::Corrupt(with_advice(&format!("{}: {what}", path.display())))
+    StateError::Corrupt(format!("{}: {what}", path.display()))
 }

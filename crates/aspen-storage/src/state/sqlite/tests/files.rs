@@ -116,14 +116,11 @@ async fn another_group_and_a_newer_format_are_refused() {
 }
 
 #[tokio::test]
-async fn what_is_no_database_is_corrupt_and_says_what_to_do() {
+async fn what_is_no_database_is_corrupt() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("state-1.db"), vec![b'x'; 9000]).unwrap();
     let error = fails(dir.path(), GROUP);
-    assert!(
-        matches!(&error, StateError::Corrupt(it) if it.contains("replace this node")),
-        "{error}"
-    );
+    assert!(matches!(&error, StateError::Corrupt(it) if it.contains("state-1.db")), "{error}");
 }
 
 #[tokio::test]
@@ -147,7 +144,7 @@ async fn one_directory_has_one_user() {
     let dir = tempfile::tempdir().unwrap();
     let machine = open(dir.path());
     let second = crate::state::sqlite::files::Files::new(dir.path()).lock(1);
-    assert!(matches!(second, Err(StateError::Incompatible(_))));
+    assert!(matches!(second, Err(StateError::InUse(_))));
     machine.close().await.unwrap();
     crate::state::sqlite::files::Files::new(dir.path()).lock(1).unwrap();
 }

@@ -96,5 +96,6 @@ async fn a_new_generation_is_locked() {
     let dir = tempfile::tempdir().unwrap();
     let machine = open(dir.path());
     machine.install_snapshot(machine.build_snapshot().await.unwrap().path).await.unwrap();
-    assert!(DatabaseLock::acquire(&dir.path().join("state-2.db")).unwrap_err().is_in_use());
+    let error = DatabaseLock::acquire(&dir.path().join("state-2.db")).unwrap_err();
+    std::assert_matches!(error, crate::StateError::InUse(_));
 }
