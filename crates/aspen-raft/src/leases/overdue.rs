@@ -70,6 +70,20 @@ async fn wait(
     runtime::timeout(patience, deleted).await.map_err(|_| late())?
 }
 
+/// Fails while a full disk keeps expired keys from being deleted. It is for requests whose keys are
+/// not [checked](check) one by one.
+pub(crate) fn require_none_stuck(keeper: &LeaseKeeper) -> Result<(), ReadError> {
+    let is_stuck = !keeper.replica.vitals.space.has_room_for_expiry()
+        && keeper.any_key_due().is_some_and(|now| !is_caught_up(keeper, now));
+    (!is_stuck).ok_or_else(|| {
+        let group = keeper.replica.group;
+        ReadError::Unavailable(format!(
+            "keys of {group} have expired, but its disk is too full to delete them; free some \
+             space, or read with stale consistency"
+        ))
+    })
+}
+
 fn private_leases(reply: &ReadReply) -> impl Iterator<Item = LeaseId> {
     reply.values.iter().flatten().filter_map(|entry| entry.lease).filter(|it| it.is_private())
 }

@@ -10,6 +10,8 @@ use super::{overdue, ttl_clock};
 pub(crate) struct WriteNeeds {
     /// Its outcome may depend on which keys exist.
     observes: bool,
+    /// It compares or returns keys. A plain delete does not, and must work on a full disk.
+    reads: bool,
     /// It may give a key a TTL, whose start must be dated.
     pub(super) sets_ttl: bool,
     /// It may reveal a key that is already due.
@@ -30,9 +32,11 @@ impl WriteNeeds {
     }
 
     fn with(mut self, transaction: &Transaction) -> Self {
+        self.reads |= !transaction.compares.is_empty();
         self.observes |= !transaction.compares.is_empty() || !transaction.read_conflicts.is_empty();
         for operation in transaction.success.iter().chain(&transaction.failure) {
             self.observes |= !matches!(operation, Operation::Put { .. });
+            self.reads |= matches!(operation, Operation::Get { .. } | Operation::Scan { .. });
             self.sets_ttl |= matches!(operation, Operation::PutTtl { .. });
         }
         self.may_be_due |= self.sets_ttl && transaction.tagged_ttl().is_some();
@@ -48,7 +52,8 @@ impl WriteNeeds {
 
     pub(crate) async fn before(self, keeper: &LeaseKeeper) -> Result<(), WriteError> {
         if self.observes {
-            overdue::catch_up(keeper).await.map_err(|error| match error {
+            let check = |()| if self.reads { overdue::require_none_stuck(keeper) } else { Ok(()) };
+            overdue::catch_up(keeper).await.and_then(check).map_err(|error| match error {
                 ReadError::NotLeader(hint) => WriteError::not_applied(hint),
                 ReadError::Unavailable(why) => unavailable(why),
                 other => unavailable(other.to_string()),

@@ -180,7 +180,9 @@ pub(crate) async fn answer_read_index(
         ));
     }
     // Only the leader knows which keys have expired.
-    if let Err(ReadError::Unavailable(detail)) = overdue::catch_up(leases).await {
+    let deleted =
+        overdue::catch_up(leases).await.and_then(|()| overdue::require_none_stuck(leases));
+    if let Err(ReadError::Unavailable(detail)) = deleted {
         return ReadIndexReply::NoQuorum(detail);
     }
     match local_index(replica, lease, state.map(|state| (from, state))).await {

@@ -57,7 +57,7 @@ impl Reader {
             Consistency::AtRevision(_) => {}
         }
         request.validate().ok()?;
-        let due = self.leases.any_key_due().filter(|_| is_current(consistency));
+        let due = self.leases.any_key_due().filter(|_| self.checks_ttls(consistency));
         due.is_none_or(|now| overdue::is_caught_up(&self.leases, now)).then_some(())?;
         let at = key_reads::revision_now(replica, &request.keys, consistency).ok()?;
         let reply = replica.state.read_in_memory(&request.keys, at)?;
@@ -74,7 +74,8 @@ impl Reader {
 
     /// Reads again after the deletion, if a key that was found is due at `now`.
     async fn read_unexpired(&self, requests: Vec<ReadRequest>, now: BootInstant) -> ReadResults {
-        let current: Vec<bool> = requests.iter().map(|it| is_current(it.consistency)).collect();
+        let current: Vec<bool> =
+            requests.iter().map(|it| self.checks_ttls(it.consistency)).collect();
         let results = self.read_once(requests.clone()).await;
         let checked = results.iter().zip(&current).filter(|(_, is_current)| **is_current);
         let mut replies = checked.filter_map(|(result, _)| result.as_ref().ok());
@@ -119,6 +120,7 @@ impl Reader {
         let mut needed = NeededRounds::default();
         needed.add(consistency, self.replica.state.revision());
         self.run_rounds(needed).await.of(consistency)?;
+        self.refuse_stuck_keys(consistency)?;
         if !respects_locks(consistency) {
             return self.scan_at(request, past(consistency)).await;
         }
@@ -131,6 +133,19 @@ impl Reader {
             }
         }
         Err(compacted_meanwhile())
+    }
+
+    fn refuse_stuck_keys(&self, consistency: Consistency) -> Result<(), ReadError> {
+        match consistency {
+            Consistency::Stale => Ok(()),
+            _ => overdue::require_none_stuck(&self.leases),
+        }
+    }
+
+    /// Returns whether a read must not find expired keys. While they cannot be deleted, even a
+    /// revision that was chosen after their expiry has them.
+    fn checks_ttls(&self, consistency: Consistency) -> bool {
+        is_current(consistency) || self.refuse_stuck_keys(consistency).is_err()
     }
 
     async fn scan_at(
@@ -159,6 +174,7 @@ impl Reader {
         let mut needed = NeededRounds::default();
         needed.add(request.consistency, self.replica.state.revision());
         self.run_rounds(needed).await.of(request.consistency)?;
+        self.refuse_stuck_keys(request.consistency)?;
         let state = &self.replica.state;
         let Some(shard) = self.replica.group.shard_id() else { return state.sql(request).await };
         if !respects_locks(request.consistency) || ShardedSql::is_subquery(&request) {

@@ -90,6 +90,30 @@ async fn keys(group: &Group) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_key_that_a_full_disk_keeps_is_not_served() {
+    runtime::replay(1, async {
+        let cluster = Cluster::new(1, options()).await;
+        let (_homes, group) = (enable(&cluster, true), cluster.group(1));
+        set(&group, "short", KeyTtl::Whole(5_000)).await;
+        set(&group, "long", KeyTtl::Whole(60_000)).await;
+        cluster.host(1).set_disk_room(0);
+        runtime::sleep(10 * SECOND).await;
+        let revision = read(&group, "long", Consistency::Linearizable).await.unwrap().revision;
+        let absent = vec![Compare::mod_revision(key("short"), Revision::ZERO)];
+        for refusal in [
+            read(&group, "short", Consistency::AtRevision(revision)).await.unwrap_err().to_string(),
+            group.scan(ScanRequest::new(KeyRange::all())).await.unwrap_err().to_string(),
+            write(&group, transaction(absent, Vec::new())).await.unwrap_err().to_string(),
+        ] {
+            assert!(refusal.contains("expired, but"), "{refusal}");
+        }
+        cluster.host(1).set_disk_room(u64::MAX);
+        assert_eq!(keys(&group).await, ["long"]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_first_request_after_a_stop_misses_an_expired_key() {
     for (is_finished, begins_with_write) in [(true, true), (true, false), (false, false)] {
         runtime::replay(1, async {
