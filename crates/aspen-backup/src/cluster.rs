@@ -76,10 +76,7 @@ impl<C: ClusterAccess> Cluster for Connected<C> {
     }
 
     async fn has_etcd(&self) -> Result<bool, BackupError> {
-        match self.access.send(&HasEtcdKeyspace).await {
-            Err(error) if error.is_unsupported() => Ok(false),
-            exists => exists.map_err(read_failed),
-        }
+        self.access.send(&HasEtcdKeyspace).await.map_err(read_failed)
     }
 
     async fn create_etcd(&self) -> Result<StoreShards, BackupError> {
@@ -88,13 +85,11 @@ impl<C: ClusterAccess> Cluster for Connected<C> {
     }
 
     async fn credentials(&self, is_stale: bool) -> Result<Option<Arc<Credentials>>, BackupError> {
-        let revision = self.credentials_revision(is_stale).await;
+        let at_least = self.credentials_revision(is_stale).await.map_err(read_failed)?;
         let (known_at, known) = self.known.lock().clone();
-        let at_least = match revision {
-            Ok(revision) if Some(revision) <= known_at => return Ok(known),
-            Err(error) if error.is_unsupported() => return Ok(known),
-            revision => revision.map_err(read_failed)?,
-        };
+        if Some(at_least) <= known_at {
+            return Ok(known);
+        }
         let credentials = match self.access.send(&GetCredentials { at_least }).await {
             Err(error) if error.kind() == ErrorKind::Denied => None,
             credentials => Some(Arc::new(credentials.map_err(read_failed)?)),

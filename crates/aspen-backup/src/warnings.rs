@@ -4,8 +4,8 @@
 pub(crate) const STALE_RISKS: &str =
     "the last writes may be missing, and cross-shard transactions may be incomplete";
 
-pub(crate) const OMITTED_CREDENTIALS: &str = "the backup omits named tickets and etcd's users and roles; they need an admin ticket and \
-     nodes of version 0.1.3 or later";
+pub(crate) const OMITTED_CREDENTIALS: &str =
+    "the backup omits named tickets and etcd's users and roles; they need an admin ticket";
 
 pub(crate) const STALE_CREDENTIALS: &str =
     "the meta group has no quorum; recent changes of credentials may be missing";

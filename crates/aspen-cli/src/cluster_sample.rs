@@ -26,7 +26,7 @@ use crate::commands::shard::resize::last as last_resize;
 use crate::outage::OutageProbe;
 use crate::text;
 
-/// How long to wait for the reports. Nodes of version 0.1.0 never give any.
+/// How long to wait for the reports.
 pub(crate) const REPORTS_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// What a cluster says of itself.
@@ -35,7 +35,7 @@ pub(crate) struct ClusterSample {
     pub(crate) status: ClusterStatus,
     /// Of the nodes that gave one.
     pub(crate) reports: Vec<NodeReport>,
-    /// `None` if no node runs version 0.1.2 or later.
+    /// `None` if no node has responded in time.
     pub(crate) upgrade: Option<UpgradeStatus>,
     /// The resize that is under way, or the last one.
     pub(crate) resize: Option<ResizeStatus>,

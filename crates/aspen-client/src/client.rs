@@ -115,7 +115,7 @@ impl Client {
     /// Returns the load and latencies of every node that responds, by node id.
     ///
     /// # Errors
-    /// See [`ControlError`]. Also returns `Unavailable` if all nodes run version 0.1.0.
+    /// See [`ControlError`].
     pub async fn node_reports(&self) -> Result<Vec<NodeReport>, ControlError> {
         match self.control(ControlRequest::NodeReports).await? {
             ControlResponse::NodeReports(reports) => Ok(reports),

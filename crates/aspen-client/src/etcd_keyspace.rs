@@ -15,17 +15,13 @@ impl Client {
     /// # Errors
     /// Fails if no node responds.
     pub async fn etcd_keyspace(&self) -> Result<Option<ShardClient>, RequestError> {
-        match self.request(&HasEtcdKeyspace).await {
-            Ok(exists) => Ok(exists.then(|| self.etcd_keyspace_unchecked())),
-            Err(error) if error.is_unsupported() => Ok(None),
-            Err(error) => Err(error),
-        }
+        Ok(self.request(&HasEtcdKeyspace).await?.then(|| self.etcd_keyspace_unchecked()))
     }
 
     /// Returns the etcd keyspace, creating it if necessary. Requires admin rights.
     ///
     /// # Errors
-    /// See [`RequestError`]. A rolling upgrade must be finished first.
+    /// See [`RequestError`].
     pub async fn create_etcd_keyspace(&self) -> Result<ShardClient, RequestError> {
         self.request(&CreateEtcdKeyspace).await.map(|()| self.etcd_keyspace_unchecked())
     }

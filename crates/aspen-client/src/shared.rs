@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::clock::ClusterClock;
-use crate::operations::participant::LastRefusal;
 use crate::operations::turns::ClaimLimits;
 use crate::routing::group::ClientGroup;
 use crate::routing::refresh::RefreshGate;
@@ -33,8 +32,6 @@ pub(crate) struct Shared {
     /// One permit for each watch poll that is queued behind another.
     pub(crate) queued_polls: Semaphore,
     pub(crate) claims: ClaimLimits,
-    pub(crate) unlogged_reads_refused: LastRefusal,
-    pub(crate) end_lists_refused: LastRefusal,
     /// The bytes of all load steps so far.
     pub(crate) loaded_bytes: AtomicU64,
     /// The groups that were used so far: one for each shard, and for each that there was before the
@@ -62,8 +59,6 @@ impl Shared {
             queued_polls: Semaphore::new(QUEUED_POLLS_MAX),
             loaded_bytes: AtomicU64::default(),
             claims: ClaimLimits::new(),
-            unlogged_reads_refused: LastRefusal::default(),
-            end_lists_refused: LastRefusal::default(),
             groups: Mutex::default(),
             latest_epoch: AtomicU64::default(),
             options,

@@ -1,7 +1,7 @@
 //! Encoding of host names as socket addresses.
 //!
 //! The public types that list a node's addresses hold only `SocketAddr`, so names are encoded among
-//! them as a relay's URL is (`relay_address`), under higher ports. Version 0.1.1 ignores them.
+//! them as a relay's URL is (`relay_address`), under higher ports.
 
 use std::net::SocketAddr;
 

@@ -26,24 +26,13 @@ pub(crate) enum Protocol {
     Bulk,
     /// Clients, and members that forward requests.
     Client,
-    /// The same for versions before 0.1.4, which answer every batch as a whole.
-    LegacyClient,
     /// Processes that ask to become nodes.
     Join,
-    /// The same for versions before 0.1.2, which send no capabilities.
-    LegacyJoin,
 }
 
 impl Protocol {
-    /// Every protocol. A node accepts the first one that the caller offers.
-    pub(crate) const ALL: [Self; 6] = [
-        Self::Consensus,
-        Self::Bulk,
-        Self::Client,
-        Self::LegacyClient,
-        Self::Join,
-        Self::LegacyJoin,
-    ];
+    /// Every protocol.
+    pub(crate) const ALL: [Self; 4] = [Self::Consensus, Self::Bulk, Self::Client, Self::Join];
 
     /// The name in the TLS handshake.
     pub(crate) const fn alpn(self) -> &'static [u8] {
@@ -51,29 +40,8 @@ impl Protocol {
             Self::Consensus => b"aspen/raft/5",
             Self::Bulk => b"aspen/bulk/1",
             Self::Client => b"aspen/client/2",
-            Self::LegacyClient => b"aspen/client/1",
             Self::Join => b"aspen/join/2",
-            Self::LegacyJoin => b"aspen/join/1",
         }
-    }
-
-    /// Returns the earlier version that a caller offers as well, for nodes that lack this one.
-    pub(crate) fn fallback(self) -> Option<Self> {
-        match self {
-            Self::Client => Some(Self::LegacyClient),
-            Self::Join => Some(Self::LegacyJoin),
-            _ => None,
-        }
-    }
-
-    /// Returns whether it is a version of the client protocol.
-    pub(crate) const fn is_client(self) -> bool {
-        matches!(self, Self::Client | Self::LegacyClient)
-    }
-
-    /// Returns whether it is a version of the join protocol.
-    pub(crate) const fn is_join(self) -> bool {
-        matches!(self, Self::Join | Self::LegacyJoin)
     }
 
     /// The protocol of a name.
@@ -163,7 +131,7 @@ pub(crate) enum ClientService {
     #[rpc(tx = mpsc::Sender<Vec<EncodedResponse>>)]
     Encoded(EncodedCall),
     /// Requests to several groups. Each response has the position of its request, and does not wait
-    /// for other groups. Needs [`Protocol::Client`].
+    /// for other groups.
     #[rpc(tx = mpsc::Sender<Vec<Numbered<ClientResponse>>>)]
     Mixed(MixedCall),
     /// The same for the open set.

@@ -14,7 +14,7 @@ mod lineage;
 #[cfg(all(test, not(madsim)))]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -37,7 +37,7 @@ const FIRST_GREETING_WAIT: Duration = Duration::from_secs(2);
 /// How long a greeting waits for the disk. A node with a stalled disk must still answer its peers.
 const SAVE_WAIT: Duration = Duration::from_millis(500);
 
-/// How long a refused copy is reported.
+/// How long a refused copy is reported, and how often a peer that is too old is.
 const REPORT_REFUSAL_FOR: Duration = Duration::from_secs(60);
 
 /// What a node has learned from greetings.
@@ -100,12 +100,9 @@ pub struct IncarnationGuard {
 struct GuardState {
     acquaintances: Acquaintances,
     changes: u64,
-    /// Peers that do not know greetings: versions before 0.1.5.
-    unguarded: BTreeSet<NodeId>,
-    /// Whether no node can go back to such a version any more.
-    is_upgraded: bool,
     greetings: BTreeMap<NodeId, PendingGreeting>,
     refused_at: BTreeMap<NodeId, Instant>,
+    old_version_logged_at: Option<Instant>,
 }
 
 impl IncarnationGuard {
@@ -183,22 +180,19 @@ impl IncarnationGuard {
         self.state.lock().acquaintances.accepted_by.get(&peer).copied().unwrap_or(0)
     }
 
-    /// Notes that the upgrade is finished. From now on, an older version that stands in for a peer
-    /// that has greeted is an old copy of it, and not a downgrade.
-    pub(crate) fn rule_out_downgrades(&self) {
-        let GuardState { is_upgraded, unguarded, acquaintances, .. } = &mut *self.state.lock();
-        *is_upgraded = true;
-        unguarded.retain(|peer| !acquaintances.seen.contains_key(peer));
-    }
-
-    /// Returns whether a peer may be a version that knows no greetings, and reports it if not.
-    fn admits_unguarded(&self, peer: NodeId) -> bool {
-        let mut state = self.state.lock();
-        let is_copy = state.is_upgraded && state.acquaintances.seen.contains_key(&peer);
-        if is_copy && state.refused_at.insert(peer, runtime::now()).is_none() {
-            tracing::warn!(node = %peer, "refused an older version on a copy of a node's directory");
+    /// Logs what to do about a peer that knows no greetings. It could not decode today's log
+    /// entries, so it takes no part in consensus.
+    fn report_old_version(&self, peer: NodeId) {
+        let logged_at = &mut self.state.lock().old_version_logged_at;
+        if logged_at.is_none_or(|at| runtime::elapsed(at) >= REPORT_REFUSAL_FOR) {
+            *logged_at = Some(runtime::now());
+            tracing::error!(
+                node = %peer,
+                "a peer runs version 0.1.4 or older, with which this node cannot replicate; \
+                 restart all nodes with this version, or upgrade through 0.1.5 and finish that \
+                 upgrade first"
+            );
         }
-        !is_copy
     }
 
     /// Returns the nodes of which a copy was refused a moment ago.

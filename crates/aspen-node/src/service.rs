@@ -23,7 +23,6 @@ use async_trait::async_trait;
 use self::access::protected_groups::GuardedRequests;
 use self::cross_shard::all_shards_sql::AllShardsSql;
 pub(crate) use self::data::not_here;
-use self::data::stranded_watches::StrandedWatches;
 use self::slow_requests::SlowLog;
 use crate::core::Core;
 use crate::counters::foreground::Served;
@@ -37,7 +36,6 @@ pub(crate) struct Service {
     /// other.
     all_shards: OnceLock<Weak<AllShardsSql>>,
     slow_log: SlowLog,
-    stranded: StrandedWatches,
     quotas: access::scope::Quotas,
 }
 
@@ -48,7 +46,6 @@ impl Service {
             core,
             all_shards: OnceLock::new(),
             slow_log: SlowLog::default(),
-            stranded: StrandedWatches::default(),
             quotas: access::scope::Quotas::default(),
         }
     }

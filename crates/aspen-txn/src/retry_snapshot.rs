@@ -71,15 +71,13 @@ impl LostReads {
         let newest = StoredReads::new(store, None);
         let ShardAccess::All(shards) = newest.shards().await? else { return Ok(None) };
         let mut optional = Vec::new();
-        let keys = match shards.readable_keys().await.map_err(TransactionError::of_read)? {
-            None => self.keys.clone(),
-            Some(readable) if self.attempts == 1 => widened(&self.keys, &readable),
-            Some(readable) => {
-                optional = shards.owners(&KeyRange::all());
-                optional.retain(|shard| !self.shards.contains(shard));
-                readable
-            }
-        };
+        let mut keys = shards.readable_keys().await.map_err(TransactionError::of_read)?;
+        if self.attempts == 1 {
+            keys = widened(&self.keys, &keys);
+        } else {
+            optional = shards.owners(&KeyRange::all());
+            optional.retain(|shard| !self.shards.contains(shard));
+        }
         let cut = ConsistentCut::of_keys(shards, keys, &optional).await;
         let cut = cut.map_err(TransactionError::of_write)?;
         Ok(Some(RetrySnapshot { store: newest.fixed_store(), cut }))

@@ -176,7 +176,7 @@ impl Shards for ThinkingStore {
         result
     }
 
-    async fn readable_keys(&self) -> Result<Option<KeySet>, ReadError> {
+    async fn readable_keys(&self) -> Result<KeySet, ReadError> {
         let shards = self.store.shards().ok_or_else(|| ReadError::Bug(ONE_SHARD.to_owned()))?;
         shards.readable_keys().await
     }

@@ -1,11 +1,14 @@
 //! Shards whose answers take time, and sometimes get lost.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_backup::StoreShards;
-use aspen_core::{
+use aspen_core::access::KeySet;
+use aspen_core::request::commit::TransactionEnd;
+use aspen_core::{TransactionId, 
     CommitReply, CommitStep, KeyRange, KeyValueStore, LeaseGrant, LeaseId, LeaseRevocation,
     LeaseStatus, Leases, LoadStep, MemoryStore, Participant, PartsReply, PartsRequest, Pins,
     ReadConflict, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, ShardId,
@@ -121,6 +124,34 @@ impl Participant for ShakyShard {
             true => Err(WriteError::maybe_applied(lost())),
             false => loaded,
         }
+    }
+
+    async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation> {
+        self.validate(reads).await.ok()
+    }
+
+    async fn renew_locks(&self, _: TransactionId) -> bool {
+        false
+    }
+
+    async fn end_transactions(&self, _: Vec<TransactionEnd>) -> bool {
+        false
+    }
+
+    fn chooses_lease_ids(&self) -> bool {
+        false
+    }
+
+    async fn shared_snapshot(
+        &self,
+        _: &KeySet,
+        _: &[ShardId],
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError> {
+        Ok(None)
+    }
+
+    async fn readable_keys(&self) -> Result<KeySet, ReadError> {
+        Ok(KeyRange::all().into())
     }
 }
 

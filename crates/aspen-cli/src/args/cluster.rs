@@ -142,7 +142,7 @@ pub(crate) struct TicketArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) expires: Option<Duration>,
     /// List nodes by the host names that they advertise, so that the ticket stays valid when their
-    /// IP addresses change. Aspen 0.1.1 and older cannot read such a ticket.
+    /// IP addresses change.
     #[arg(long, global = true)]
     pub(crate) names: bool,
     #[command(subcommand)]

@@ -112,23 +112,8 @@ async fn add_node(
     learner: bool,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    match client.request(&SetVoting { node, votes: !learner }).await {
-        // A leader before 0.1.5 takes only the whole set of voters.
-        Err(error) if error.is_unsupported() => {
-            let mut voters = voters(&client.status().await?);
-            voters.remove(&node);
-            voters.extend((!learner).then_some(node));
-            expect_done(client.control(ControlRequest::ChangeMembership { voters }).await?)?;
-        }
-        result => result?,
-    }
+    client.request(&SetVoting { node, votes: !learner }).await?;
     change(client, ControlRequest::AddLearner { node }, output).await
-}
-
-fn voters(status: &ClusterStatus) -> BTreeSet<NodeId> {
-    let meta = status.groups.iter().find(|group| group.metrics.group == GroupId::META);
-    let voters = meta.or(status.groups.first()).map(|group| group.metrics.voters.clone());
-    voters.unwrap_or_default().into_iter().collect()
 }
 
 fn records(status: &ClusterStatus, ids: &[NodeId]) -> Result<Vec<NodeRecord>, CliError> {

@@ -20,9 +20,6 @@ pub(super) async fn run(
     let description = input::description_from(file)?;
     let transaction = txn::parse(&description)
         .map_err(|error| CliError::Invalid(error.to_string()).at(file.display().to_string()))?;
-    if let Some(warning) = txn::warning(&description) {
-        output.remark(format!("warning: {}: {warning}", file.display()));
-    }
     if let Some(namespace) = namespace {
         PlainDeletion::check_operations(namespace, &transaction, store).await?;
     }

@@ -106,11 +106,8 @@ impl ControlCall<'_> {
     /// A node's reason tells more than the failure of a later attempt.
     fn describe_end(&self) -> String {
         let end = self.attempts.describe_end();
-        match (&self.refusal, &self.request) {
-            (Some(refusal), _) if !end.contains(refusal) => format!("{refusal}; {end}"),
-            (None, ControlRequest::Resize(_)) => {
-                format!("{end}; nodes of version 0.1.0 do not answer this request")
-            }
+        match &self.refusal {
+            Some(refusal) if !end.contains(refusal) => format!("{refusal}; {end}"),
             _ => end,
         }
     }

@@ -111,9 +111,6 @@ impl Leases for ShardClient {
             match self.shared.request(&request).await {
                 Ok(these) if these.len() == part.len() => ttls.extend(these),
                 Ok(_) => return Err(wrong_answer()),
-                Err(error) if error.is_unsupported() => {
-                    ttls.extend(self.ttls(request.leases).await?)
-                }
                 Err(error) => return Err(ReadError::Unavailable(error.to_string())),
             }
         }
@@ -131,7 +128,6 @@ impl Leases for ShardClient {
             match self.shared.request(&request).await {
                 Ok(these) if these.len() == part.len() => ttls.extend(these),
                 Ok(_) => return Err(wrong_answer()),
-                Err(error) if error.is_unsupported() => return Ok(None),
                 Err(error) => return Err(ReadError::Unavailable(error.to_string())),
             }
         }

@@ -8,7 +8,7 @@ use aspen_core::request::{
     BatchClass, EncodedRequest, EncodedResponse, Request, RequestError, decode_response,
 };
 use aspen_core::runtime::boxed;
-use aspen_core::{ErrorKind, GroupId, Rights};
+use aspen_core::{InvalidRequest, ReadError, ErrorKind, GroupId, Rights};
 use aspen_net::{CallError, PeerAddress};
 
 use crate::Client;
@@ -76,7 +76,7 @@ impl Shared {
             Clients::Others => GetLatencies::WithoutCaller,
         };
         match self.request(&request).await {
-            Err(error) if error.is_unsupported() || error.kind() == ErrorKind::Denied => None,
+            Err(error) if error.kind() == ErrorKind::Denied => None,
             response => Some(response.unwrap_or_default()),
         }
     }
@@ -144,4 +144,18 @@ impl Retries<'_> {
             kind => Err(RequestError::new(kind, error.to_string())),
         }
     }
+}
+
+/// Converts the refusal of a request that only reads.
+pub(crate) fn read_error(error: RequestError) -> ReadError {
+    let wrap: fn(String) -> ReadError = match error.kind() {
+        ErrorKind::Denied => ReadError::Denied,
+        ErrorKind::Retry => ReadError::Overloaded,
+        ErrorKind::Refresh | ErrorKind::Unavailable => ReadError::Unavailable,
+        ErrorKind::Invalid => |detail| InvalidRequest::new(detail).into(),
+        _ => ReadError::Bug,
+    };
+    // The message may already start with the variant's heading.
+    let heading = wrap(String::new()).to_string();
+    wrap(error.message().trim_start_matches(heading.as_str()).to_owned())
 }

@@ -65,8 +65,7 @@ impl MovedError for FailedQuery {
 #[async_trait]
 impl SqlQuery for Client {
     /// Runs a query in the same way as a [`ShardClient`]. With multiple shards, the reply's
-    /// revision is [`aspen_core::Revision::OF_SEVERAL_SHARDS`], and nodes that run an earlier
-    /// version cannot serve the query.
+    /// revision is [`aspen_core::Revision::OF_SEVERAL_SHARDS`].
     async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
         request.validate()?;
         let is_of_newest = !matches!(request.consistency, Consistency::AtRevision(_));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aspen_core::request::contention::TURN_POLL_MS;
 use aspen_core::turn::{Claim, Footprint, Grant, Turns};
-use aspen_core::{NodeId, NotLeader, Participant, ShardId, TransactionId, codec, runtime};
+use aspen_core::{NodeId, NotLeader, ShardId, TransactionId, codec, runtime};
 
 use super::fake::{self, FakeCluster};
 
@@ -50,12 +50,3 @@ async fn a_silent_queue_is_skipped_until_it_answers_a_probe() {
     assert!(shard.is_responsive());
 }
 
-#[tokio::test(start_paused = true)]
-async fn unsupported_validations_are_tried_again_only_after_a_pause() {
-    let client = FakeCluster::three().client(&[1]);
-    let shard = client.shard(ShardId::new(0)).await.unwrap();
-    assert_eq!(shard.validate_now(Vec::new()).await, None);
-    assert!(!shard.can_validate_now());
-    runtime::sleep(Duration::from_secs(30)).await;
-    assert!(shard.can_validate_now());
-}

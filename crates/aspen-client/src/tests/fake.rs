@@ -31,8 +31,6 @@ pub(super) struct Script {
     pub(super) leader: Option<u8>,
     /// Nodes that cannot be reached.
     pub(super) down: BTreeSet<u8>,
-    /// Nodes that do not know queries over all shards.
-    pub(super) earlier: BTreeSet<u8>,
     /// How many shards there are beyond the first.
     pub(super) further_shards: u16,
     /// This many proposals are applied and their answers lost.
@@ -218,10 +216,6 @@ impl Channel for FakeCluster {
             let answer = self.script.lock().propose(node, request);
             self.polls.wake();
             return answer;
-        }
-        let is_unknown = matches!(request, ClientRequest::SqlAllShards { .. });
-        if is_unknown && self.script.lock().earlier.contains(&node) {
-            return Err(CallError::Lost("stream reset".to_owned()));
         }
         if matches!(request, ClientRequest::Read { .. }) && self.script.lock().slow.contains(&node)
         {

@@ -112,24 +112,13 @@ async fn sql_follows_the_leader_and_is_validated_locally() {
     assert_eq!(client.sql(SqlRequest::new("SELECT 1")).await.unwrap().columns, ["n"]);
 }
 
-/// While a cluster is upgraded, any node of the new version answers.
 #[tokio::test(start_paused = true)]
-async fn sql_over_several_shards_needs_a_node_that_knows_it() {
+async fn any_node_answers_sql_over_several_shards() {
     let cluster = FakeCluster::three();
     cluster.script.lock().further_shards = 3;
+    cluster.script.lock().down = [1, 3].into();
     let client = cluster.client(&[1, 2, 3]);
-    cluster.script.lock().earlier = [1, 3].into();
-    for _ in 0..3 {
-        assert_eq!(client.sql(SqlRequest::new("SELECT 1")).await.unwrap().columns, ["n"]);
-    }
-    cluster.script.lock().earlier = [1, 2, 3].into();
-    let error = client.sql(SqlRequest::new("SELECT 1")).await.unwrap_err();
-    assert!(matches!(error, SqlError::Unsupported(_)), "{error:?}");
-    assert!(error.to_string().contains("all nodes must run this version"), "{error}");
-    // One shard is asked as ever.
-    cluster.script.lock().down = [2].into();
-    let shard = client.shard(aspen_core::ShardId::new(0)).await.unwrap();
-    assert_eq!(shard.sql(SqlRequest::new("SELECT 1")).await.unwrap().columns, ["n"]);
+    assert_eq!(client.sql(SqlRequest::new("SELECT 1")).await.unwrap().columns, ["n"]);
 }
 
 /// A count of ten million keys takes a busy node longer than any other read may take.

@@ -72,8 +72,8 @@ impl Hub {
         if let Some(feed) = state.join(&key, cursor) {
             return feed;
         }
-        // Clients can share an endpoint. After a resize, nodes take an id that one endpoint keeps
-        // adding for a client of 0.1.0, and end its watches.
+        // Clients can share an endpoint. After a resize, nodes of 0.1.5 end a watch whose id one
+        // endpoint keeps adding.
         let id = WatchId(state.next_id.unwrap_or_else(|| runtime::random_u64() >> 44));
         state.next_id = Some(id.0 + 1);
         let feed = Arc::new(Feed::new(id, key, cursor.taken));

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use crate::access::KeySet;
 use crate::{
-    CommitReply, CommitStep, InvalidRequest, Key, KeyRange, KeyValue, KeyValueStore, LoadStep,
+    CommitReply, CommitStep, Key, KeyRange, KeyValue, KeyValueStore, LoadStep,
     PartsReply, PartsRequest, Pins, ReadConflict, ReadError, Rejection, Revision, ScanPage,
     ScanRequest, ShardId, Transaction, TransactionId, WriteError, WriteFailure,
 };
@@ -30,96 +30,56 @@ pub trait Participant: KeyValueStore {
     /// Fails if the check cannot be performed; see [`ReadError`].
     async fn validate(&self, reads: Vec<ReadConflict>) -> Result<Validation, ReadError>;
 
-    /// Returns whether [`Participant::validate_now`] is worth trying.
-    #[doc(hidden)]
-    fn can_validate_now(&self) -> bool {
-        false
-    }
-
     /// Like [`Participant::validate`], but never waits for a lock, because the caller holds locks
-    /// of its own. A result also promises that every shard of the store supports
-    /// [`CommitStep::decides_prepared`]. After `None`, the caller must prepare the shard instead.
-    async fn validate_now(&self, _reads: Vec<ReadConflict>) -> Option<Validation> {
-        None
-    }
+    /// of its own. After `None`, the caller must prepare the shard instead.
+    async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation>;
 
     /// Tells the shard's leader that a transaction's coordinator is alive, so that its locks do not
     /// time out in the next few seconds. This is only a hint. Returns whether the leader took it.
-    async fn renew_locks(&self, _id: TransactionId) -> bool {
-        false
-    }
+    async fn renew_locks(&self, id: TransactionId) -> bool;
 
     /// Applies many steps in one request, and returns whether all were applied. After `false`, the
     /// caller must send each by [`Participant::commit_step`].
     #[doc(hidden)]
-    async fn end_transactions(&self, _ends: Vec<crate::request::commit::TransactionEnd>) -> bool {
-        false
-    }
+    async fn end_transactions(&self, ends: Vec<crate::request::commit::TransactionEnd>) -> bool;
 
-    /// Lists the parts of cross-shard transactions that the shard has applied, linearizably. A
-    /// shard that keeps no such list reports none.
+    /// Lists the parts of cross-shard transactions that the shard has applied, linearizably.
     ///
     /// # Errors
     /// [`ReadError::Compacted`] when the list does not reach back far enough; see [`ReadError`].
-    async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError> {
-        Ok(PartsReply::without_list(&request))
-    }
+    async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError>;
 
     /// The shard's leases and pins; `None` when it has none.
-    fn pins(&self) -> Option<&dyn Pins> {
-        None
-    }
+    fn pins(&self) -> Option<&dyn Pins>;
 
     /// Returns whether the shard must choose the ids of new leases, as it does for a scoped ticket.
     /// It then chooses ids for which it is the home shard.
-    fn chooses_lease_ids(&self) -> bool {
-        false
-    }
+    fn chooses_lease_ids(&self) -> bool;
 
     /// Applies a step of a load. Returns whether an earlier attempt had already applied all or part
     /// of it.
     ///
     /// # Errors
     /// Fails like any write. If the shard rejects the step, the error is
-    /// [`crate::WriteFailure::Rejected`] and gives the reason. A store that does not support loads
-    /// returns `Invalid`.
-    async fn load(&self, step: LoadStep) -> Result<bool, WriteError> {
-        let _ = step;
-        Err(InvalidRequest::new("this store does not support loads; write the keys instead").into())
-    }
-
-    /// Asks the store behind this shard to take a [`Shards::snapshot`] for a caller that is not
-    /// allowed to lock. Returns `None` if it cannot, which is the default.
-    ///
-    /// # Errors
-    /// Fails like any read.
-    async fn snapshot_of_store(
-        &self,
-        _range: &KeyRange,
-    ) -> Result<Option<BTreeMap<ShardId, Revision>>, ReadError> {
-        Ok(None)
-    }
+    /// [`crate::WriteFailure::Rejected`] and gives the reason.
+    async fn load(&self, step: LoadStep) -> Result<bool, WriteError>;
 
     /// Asks the store behind this shard to lock `keys` in `shards` and read their revisions, once
-    /// for all waiting callers. Returns `None` if it cannot, which is the default.
+    /// for all waiting callers. After `None`, the caller must take the locks itself.
     ///
     /// # Errors
     /// Fails like [`Shards::snapshot`].
     async fn shared_snapshot(
         &self,
-        _keys: &KeySet,
-        _shards: &[ShardId],
-    ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError> {
-        Ok(None)
-    }
+        keys: &KeySet,
+        shards: &[ShardId],
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError>;
 
     /// See [`Shards::readable_keys`].
     ///
     /// # Errors
     /// Fails like any read.
-    async fn readable_keys(&self) -> Result<Option<KeySet>, ReadError> {
-        Ok(Some(KeyRange::all().into()))
-    }
+    async fn readable_keys(&self) -> Result<KeySet, ReadError>;
 }
 
 /// The result of validating reads.
@@ -205,12 +165,12 @@ pub trait Shards: Send + Sync {
         self.snapshot(&KeyRange::all()).await
     }
 
-    /// Returns the keys that the caller may read, or `None` if the store cannot tell.
+    /// Returns the keys that the caller may read.
     ///
     /// # Errors
     /// Fails like any read.
-    async fn readable_keys(&self) -> Result<Option<KeySet>, ReadError> {
-        Ok(Some(KeyRange::all().into()))
+    async fn readable_keys(&self) -> Result<KeySet, ReadError> {
+        Ok(KeyRange::all().into())
     }
 
     /// Commits a transaction's parts in all shards or in none, provided that nothing they read has

@@ -90,8 +90,7 @@ pub enum ClientRequest {
         request: PartsRequest,
     },
     /// Runs a read-only SQL query over all shards; any node can serve it. It may take a long time,
-    /// so it must be alone in its batch. A node that does not support this request closes its
-    /// stream.
+    /// so it must be alone in its batch.
     SqlAllShards {
         /// The query.
         request: SqlRequest,
@@ -235,8 +234,8 @@ pub enum ControlRequest {
     Resize(ResizeRequest),
     /// The current shards, and those from before earlier resizes whose history is still readable.
     ShardEras,
-    /// The load and latencies of every node that responds. A node that does not support this
-    /// request closes its stream, so it must be alone in its batch.
+    /// The load and latencies of every node that responds. It waits for them, so it must be
+    /// alone in its batch.
     NodeReports,
     /// Tells every node that responds to also try these addresses for a member. It needs no quorum,
     /// and lasts until the nodes stop.

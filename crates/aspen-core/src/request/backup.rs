@@ -4,36 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::codec::bounded::bounded_by;
-use crate::{GroupId, KEEP_ALIVE_LEASES_MAX, KeyRange, LeaseId, NodeId, Revision, Rights, ShardId};
+use crate::{GroupId, KEEP_ALIVE_LEASES_MAX, LeaseId, NodeId, Revision, Rights, };
 
 bounded_by!(leases_bound, KEEP_ALIVE_LEASES_MAX);
-
-/// Asks a node for a revision of each shard of a range that together are one consistent state.
-///
-/// On busy shards that takes a brief lock, which a read-only ticket cannot take itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GetConsistentRevisions {
-    /// Any group of the shards that the caller reads. The response is `None` if the node knows
-    /// other shards, before or after a resize.
-    pub group: GroupId,
-    /// The keys.
-    pub range: KeyRange,
-}
-
-impl Request for GetConsistentRevisions {
-    type Response = Option<Vec<(ShardId, Revision)>>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(7),
-        label: "consistent_revisions",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// Asks for the groups that are closed to writes by a running or interrupted restore. Groups
 /// without a reachable leader are left out.

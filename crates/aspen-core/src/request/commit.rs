@@ -1,4 +1,4 @@
-//! Requests for cross-shard commits. Nodes of older versions may not support them.
+//! Requests for cross-shard commits.
 
 use serde::{Deserialize, Serialize};
 

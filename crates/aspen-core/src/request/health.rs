@@ -27,7 +27,7 @@ impl Request for GetLeader {
     }
 }
 
-/// Asks a node for its wall clock, in Unix milliseconds. Nodes before 0.1.5 do not support it.
+/// Asks a node for its wall clock, in Unix milliseconds.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetTime;
@@ -47,8 +47,8 @@ impl Request for GetTime {
     }
 }
 
-/// Asks every node what is wrong with it. Nodes that do not respond, and those before version
-/// 0.1.3, are left out. No node waits for its disk to answer this.
+/// Asks every node what is wrong with it. Nodes that do not respond are left out. No node
+/// waits for its disk to answer this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetAilments;
 

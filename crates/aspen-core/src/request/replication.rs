@@ -31,7 +31,7 @@ impl Request for SetReplication {
     }
 }
 
-/// Makes a node a voter or a learner, in the background. Nodes before 0.1.5 do not support it.
+/// Makes a node a voter or a learner, in the background.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetVoting {

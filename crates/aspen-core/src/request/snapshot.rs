@@ -1,4 +1,4 @@
-//! Requests for cross-shard snapshots. Nodes before version 0.1.4 do not support them.
+//! Requests for cross-shard snapshots.
 
 use serde::{Deserialize, Serialize};
 

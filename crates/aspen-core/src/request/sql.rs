@@ -1,4 +1,4 @@
-//! SQL with a namespace, bound parameters and pages. Nodes before version 0.1.4 do not support it.
+//! SQL with a namespace, bound parameters and pages.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -53,7 +53,7 @@ pub struct SqlPosition {
     pub revisions: Vec<Revision>,
     /// The number of earlier rows.
     pub offset: u64,
-    /// Their checksum, or `None` if a node before version 0.1.4 has returned them.
+    /// Their checksum. A position without one is refused.
     pub checksum: Option<u32>,
     /// The table and name of each column that the first page added.
     #[serde(with = "added_bound")]

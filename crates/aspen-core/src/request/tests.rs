@@ -59,10 +59,7 @@ fn replication_requests_are_pinned() {
 
 #[test]
 fn backup_requests_are_pinned() {
-    let (group, range) = (GroupId::from_raw(1), crate::KeyRange::all());
-    let revisions = Some(vec![(crate::ShardId::new(2), crate::Revision::new(9))]);
-    let request = super::backup::GetConsistentRevisions { group, range };
-    pin(&request, &[7, 3, 1, 0, 0], &revisions, &[1, 1, 2, 9]);
+    let group = GroupId::from_raw(1);
     pin(&super::backup::GetRestoringGroups, &[8, 0], &vec![group], &[1, 1]);
     let (leases, revision) = (vec![crate::LeaseId::new(5)], crate::Revision::new(6));
     let request = super::backup::GetGrantedTtls { group, leases, revision };

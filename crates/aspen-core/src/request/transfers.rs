@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::{GroupId, NodeId, Rights};
 
-/// Asks every node what it is copying. Nodes that do not respond, and those before version 0.1.3,
-/// are left out.
+/// Asks every node what it is copying. Nodes that do not respond are left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetTransfers;
 

@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{
+use aspen_core::access::KeySet;
+use aspen_core::request::commit::TransactionEnd;
+use aspen_core::{PartsRequest, PartsReply, LoadStep, Revision, 
     CommitReply, CommitStep, Key, KeyRange, KeyValueStore, MemoryStore, Operation, Participant,
     Pins, ReadConflict, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest, ShardId,
     Transaction, TransactionId, TransactionOutcome, Validation, Watch, WatchError, WatchRequest,
@@ -151,6 +153,42 @@ impl Participant for Shard {
 
     fn pins(&self) -> Option<&dyn Pins> {
         Some(&*self.store)
+    }
+
+    async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation> {
+        self.validate(reads).await.ok()
+    }
+
+    async fn renew_locks(&self, _: TransactionId) -> bool {
+        false
+    }
+
+    async fn end_transactions(&self, _: Vec<TransactionEnd>) -> bool {
+        false
+    }
+
+    async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError> {
+        self.store.parts(request).await
+    }
+
+    fn chooses_lease_ids(&self) -> bool {
+        false
+    }
+
+    async fn load(&self, step: LoadStep) -> Result<bool, WriteError> {
+        self.store.load(step).await
+    }
+
+    async fn shared_snapshot(
+        &self,
+        _: &KeySet,
+        _: &[ShardId],
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError> {
+        Ok(None)
+    }
+
+    async fn readable_keys(&self) -> Result<KeySet, ReadError> {
+        Ok(KeyRange::all().into())
     }
 }
 

@@ -4,9 +4,8 @@
 //! request. The joiner proves itself first: it chose the member by its key, whereas anybody can
 //! connect to a member.
 //!
-//! joiner → member: proof; member → joiner: proof; joiner → member: [`JoinRequest`] and, unless
-//! one side knows only the first version of the protocol, its [`JoinOptions`];
-//! member → joiner: [`JoinReply`]; the joiner closes.
+//! joiner → member: proof; member → joiner: proof; joiner → member: [`JoinRequest`] and its
+//! options; member → joiner: [`JoinReply`]; the joiner closes.
 
 use std::io;
 use std::time::Duration;
@@ -71,14 +70,8 @@ async fn exchange(
         return Err(JoinError::CookieMismatch);
     }
     write_frame(&mut send, request).await.map_err(ended)?;
-    if carries_options(connection) {
-        write_frame(&mut send, options).await.map_err(ended)?;
-    }
+    write_frame(&mut send, options).await.map_err(ended)?;
     read_frame(&mut recv, AUTHENTICATED_FRAME_BYTES_MAX).await.map_err(ended)
-}
-
-fn carries_options(connection: &Connection) -> bool {
-    connection.alpn() == Protocol::Join.alpn()
 }
 
 fn close_error(connection: &Connection, error: &io::Error) -> JoinError {
@@ -127,11 +120,7 @@ async fn receive_request(
     let own: Proof = *cookie.join_proof(connection, JoinRole::Member).as_bytes();
     write_frame(&mut send, &own).await.map_err(malformed)?;
     let request = read_request(&mut recv).await.map_err(malformed)?;
-    let options = if carries_options(connection) {
-        read_frame(&mut recv, AUTHENTICATED_FRAME_BYTES_MAX).await.map_err(malformed)?
-    } else {
-        JoinOptions::default()
-    };
+    let options = read_frame(&mut recv, AUTHENTICATED_FRAME_BYTES_MAX).await.map_err(malformed)?;
     Ok((send, request, options))
 }
 

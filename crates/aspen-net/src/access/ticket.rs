@@ -20,7 +20,7 @@ pub const TICKET_PEERS_MAX: usize = 16;
 const TEXT_BYTES_MAX: usize = 32 * 1024;
 const PREFIX: &str = "aspen";
 const VERSION: u8 = 1;
-/// The version of a ticket that has host names, which Aspen 0.1.1 cannot read.
+/// The version of a ticket that has host names.
 const VERSION_WITH_NAMES: u8 = 2;
 const CHECKSUM_BYTES: usize = 4;
 

@@ -193,7 +193,7 @@ impl Batcher {
     }
 
     /// Sends a request in a batch of its own and outside of the lanes: its answer may wait for an
-    /// event, take long, be traced, or be unknown to an older node.
+    /// event, take long, or be traced.
     async fn call_unbatched<R: Batched>(
         &self,
         request: R,

@@ -3,20 +3,18 @@
 use std::io;
 
 use aspen_core::progress::Progress;
-use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
+use aspen_core::request::{EncodedRequest, EncodedResponse, };
 use aspen_core::trace::TraceContext;
 use aspen_core::{ClientRequest, ClientResponse, GroupId};
-use iroh::endpoint::{Connection, ReadError};
+use iroh::endpoint::{Connection, };
 use irpc::RpcMessage;
 
 use crate::CallError;
-use crate::connection::close::ResetCode;
 use crate::connection::dial::DialError;
 use crate::connection::send_queue::{SMALL_BYTES_MAX, SendQueue};
 use crate::connection::transfer::{self, Responses, SendError};
 use crate::protocol::{
-    BatchCall, ClientService, EncodedCall, MixedCall, MixedEncodedCall, Numbered, Protocol,
-    TracedCall,
+    BatchCall, ClientService, EncodedCall, MixedCall, MixedEncodedCall, Numbered, TracedCall,
 };
 
 /// A kind of request that travels in batches.
@@ -31,9 +29,6 @@ pub(crate) trait Batched: Sized + Send + 'static {
 
     /// Returns the group that the request waits for.
     fn target(&self) -> Option<GroupId>;
-
-    /// Returns the response that stands for a node that could not decode the batch, if any does.
-    fn undecodable() -> Option<Self::Response>;
 }
 
 impl Batched for ClientRequest {
@@ -56,9 +51,6 @@ impl Batched for ClientRequest {
         self.group()
     }
 
-    fn undecodable() -> Option<ClientResponse> {
-        None
-    }
 }
 
 impl Batched for EncodedRequest {
@@ -76,10 +68,6 @@ impl Batched for EncodedRequest {
         self.group()
     }
 
-    /// Versions before 0.1.2 do not know the message.
-    fn undecodable() -> Option<EncodedResponse> {
-        Some(Err(RequestError::unsupported()))
-    }
 }
 
 /// Sends a batch of about `bytes` bytes, and passes each response with its position to `deliver`.
@@ -92,8 +80,7 @@ pub(crate) async fn exchange<R: Batched>(
     mut deliver: impl FnMut(usize, R::Response),
 ) -> Result<(), CallError> {
     let (count, mut received) = (requests.len(), 0);
-    let is_mixed = requests.windows(2).any(|pair| pair[0].target() != pair[1].target())
-        && connection.alpn() == Protocol::Client.alpn();
+    let is_mixed = requests.windows(2).any(|pair| pair[0].target() != pair[1].target());
     let message = if is_mixed { R::mixed_message(requests) } else { R::message(requests, trace) };
     let failed = |error| send_failed(connection, &error);
     let message = transfer::encode(message, bytes).map_err(failed)?;
@@ -106,13 +93,7 @@ pub(crate) async fn exchange<R: Batched>(
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 return Err(too_few_responses());
             }
-            Err(error) => {
-                for position in received..count {
-                    let refusal = R::undecodable().filter(|_| !is_mixed && is_undecodable(&error));
-                    deliver(position, refusal.ok_or_else(|| lost_connection(connection, &error))?);
-                }
-                break;
-            }
+            Err(error) => return Err(lost_connection(connection, &error)),
         }
     }
     stream.finish();
@@ -138,12 +119,6 @@ async fn receive<T: RpcMessage>(
         deliver(usize::try_from(number).unwrap_or(usize::MAX), content);
     }
     Ok(count)
-}
-
-/// Returns whether the node reset the stream without handling its requests.
-fn is_undecodable(error: &io::Error) -> bool {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<ReadError>());
-    cause == Some(&ReadError::Reset(ResetCode::Undecodable.into()))
 }
 
 fn send_failed(connection: &Connection, error: &SendError) -> CallError {

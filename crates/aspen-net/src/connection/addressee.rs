@@ -2,8 +2,7 @@
 //!
 //! iroh sends that packet to every address that it has known of a peer, and continues with the
 //! first process that answers. Another node may be at one of them: all machines with Docker have
-//! 172.17.0.1, and pods inherit each other's addresses. The name is an extra ALPN protocol, which
-//! versions up to 0.1.3 neither send nor read.
+//! 172.17.0.1, and pods inherit each other's addresses. The name is an extra ALPN protocol.
 
 use std::sync::Arc;
 

@@ -30,8 +30,8 @@ use crate::connection::standby::Standby;
 use crate::protocol::Protocol;
 use crate::{ADDRESSES_PER_PEER_MAX, CallError, NetTimings, PeerAddress};
 
-/// How many handshakes one attempt tries when another process answers instead of the peer, as nodes
-/// up to 0.1.3 do (see [`addressee`]). The peer itself may win the next race.
+/// How many handshakes one attempt tries when a process answers that does not know [`addressee`].
+/// The peer itself may win the next race.
 const HANDSHAKES_PER_ATTEMPT_MAX: usize = 4;
 
 /// How many attempts of one dial run at a time.
@@ -179,7 +179,8 @@ impl Dialer {
         }
         let tried = self.tried(&peer);
         Err(DialError::Unreachable(format!(
-            "the handshake failed at {tried}; another node may have taken over an address"
+            "the handshake failed at {tried}; another node may have taken over an address, or the \
+             node's version is too old"
         )))
     }
 
@@ -242,11 +243,9 @@ impl Dialer {
         address: EndpointAddr,
         protocol: Protocol,
     ) -> Result<Connection, ConnectError> {
-        let fallback = protocol.fallback().map(|earlier| earlier.alpn().to_vec());
-        let options =
-            ConnectOptions::new().with_transport_config(self.config.clone()).with_additional_alpns(
-                fallback.into_iter().chain([addressee::alpn(address.id)]).collect(),
-            );
+        let options = ConnectOptions::new()
+            .with_transport_config(self.config.clone())
+            .with_additional_alpns(vec![addressee::alpn(address.id)]);
         let connecting = endpoint.connect_with_opts(address, protocol.alpn(), options).await?;
         Ok(connecting.await?)
     }

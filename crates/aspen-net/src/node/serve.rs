@@ -147,7 +147,7 @@ impl Server {
             return close(&connection, CloseCode::Busy, "too many connections");
         };
         self.connections.track(&connection, protocol);
-        if protocol.is_join() {
+        if protocol == Protocol::Join {
             self.serve_join(&connection).await;
         } else {
             self.serve_client(&connection).await;

@@ -96,8 +96,8 @@ async fn strangers() {
     let mut hostile = Hostile::new(1, vec![member_hello(), client_hello(), framed(&[3; 32])]);
     for number in 0..60 {
         let alpn: &[u8] = match number % 2 {
-            0 => b"aspen/client/1",
-            _ => b"aspen/join/1",
+            0 => b"aspen/client/2",
+            _ => b"aspen/join/2",
         };
         let connection = connect(&raw, &node, alpn).await;
         send(&connection, &hostile.next()).await;
@@ -166,7 +166,7 @@ async fn clients() {
     let node = node().await;
     let raw = raw_endpoint().await;
     let mut hostile = Hostile::new(4, client_batches());
-    let mut connection = admitted(&raw, &node, b"aspen/client/1").await;
+    let mut connection = admitted(&raw, &node, b"aspen/client/2").await;
     for good in client_batches() {
         send(&connection, &good).await;
     }
@@ -174,7 +174,7 @@ async fn clients() {
     for _ in 0..600 {
         send(&connection, &hostile.next()).await;
         if connection.close_reason().is_some() {
-            connection = admitted(&raw, &node, b"aspen/client/1").await;
+            connection = admitted(&raw, &node, b"aspen/client/2").await;
         }
     }
     assert_serves(&node).await;
@@ -201,10 +201,10 @@ fn statuses(count: usize) -> Vec<u8> {
 async fn a_flood_of_requests_takes_memory_in_proportion() {
     let node = node().await;
     let raw = raw_endpoint().await;
-    let connection = admitted(&raw, &node, b"aspen/client/1").await;
+    let connection = admitted(&raw, &node, b"aspen/client/2").await;
     send(&connection, &statuses(BATCH_REQUESTS_MAX)).await;
     for count in [BATCH_REQUESTS_MAX + 1, 100_000, (MESSAGE_BYTES_MAX - 64) / 2] {
-        let connection = admitted(&raw, &node, b"aspen/client/1").await;
+        let connection = admitted(&raw, &node, b"aspen/client/2").await;
         let before = peak_resident_bytes();
         let flood = statuses(count);
         send(&connection, &flood).await;

@@ -62,7 +62,7 @@ fn closed_with(error: &ConnectionError) -> Option<(u64, String)> {
 async fn strangers_that_send_garbage_are_closed_and_others_are_served() {
     let node = start(options(1)).await;
     let raw = raw_endpoint().await;
-    for alpn in [b"aspen/client/1".as_slice(), b"aspen/join/1"] {
+    for alpn in [b"aspen/client/2".as_slice(), b"aspen/join/2"] {
         for bytes in garbage() {
             let connection = connect(&raw, &node, alpn).await;
             send_garbage(&connection, &bytes).await;
@@ -94,7 +94,7 @@ async fn a_silent_stranger_is_closed_at_its_deadline() {
     options.timings.handshake_timeout_ms = 1_000;
     let node = start(options).await;
     let raw = raw_endpoint().await;
-    for alpn in [b"aspen/client/1".as_slice(), b"aspen/join/1"] {
+    for alpn in [b"aspen/client/2".as_slice(), b"aspen/join/2"] {
         let connection = connect(&raw, &node, alpn).await;
         // The stream stays open and says nothing.
         let (mut send, _recv) = connection.open_bi().await.unwrap();

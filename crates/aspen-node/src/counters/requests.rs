@@ -133,7 +133,7 @@ impl RequestMetrics {
         }
     }
 
-    /// Counts a [`SqlStatement`] as `sql`, like the queries of older clients.
+    /// Counts a [`SqlStatement`] as `sql`, like a plain query.
     pub(crate) fn record_statement(&self, began: Instant, error: Option<&SqlError>) {
         self.record_sql(began, error.map(ErrorLabel::from));
     }

@@ -51,15 +51,11 @@ impl NodeBackend {
 
     /// Creates the keyspace, and then keeps the replica informed of commits at once.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut has_warned = false;
         while self.core.current_registry().await.etcd.topology.is_none() {
-            if let Err(error) = self.client.create_etcd_keyspace().await
-                && (error.is_not_enabled() || error.is_unsupported())
-                && !std::mem::replace(&mut has_warned, true)
-            {
-                tracing::warn!(%error, "the etcd gateway is waiting for the upgrade to finish");
+            if let Err(error) = self.client.create_etcd_keyspace().await {
+                tracing::debug!(%error, "the etcd keyspace is not created yet");
             }
-            runtime::sleep(REPLICA_CHECK_INTERVAL * if has_warned { 10 } else { 1 }).await;
+            runtime::sleep(REPLICA_CHECK_INTERVAL).await;
         }
         loop {
             let _listener = self.replica().map(|group| group.listen());
@@ -166,11 +162,8 @@ impl Backend for NodeBackend {
     }
 
     async fn defragment(&self, revision: Revision) -> Result<(), Error> {
-        match self.client.request(&DefragmentEtcd(revision)).await {
-            // During an upgrade, the space returns with the next compaction.
-            Err(error) if error.is_unsupported() || error.is_not_enabled() => Ok(()),
-            done => done.map_err(|error| Error::new(Code::Unavailable, error)),
-        }
+        let done = self.client.request(&DefragmentEtcd(revision)).await;
+        done.map_err(|error| Error::new(Code::Unavailable, error))
     }
 
     fn leases(&self) -> &dyn Leases {

@@ -28,9 +28,6 @@ impl IncarnationGuard {
     /// Returns the message as a peer takes it, or `None` if the peer was never greeted.
     fn seal(&self, peer: NodeId, request: &PeerRequest) -> Option<PeerRequest> {
         debug_assert!(request.kind < ENVELOPED);
-        if self.state.lock().unguarded.contains(&peer) {
-            return Some(request.clone());
-        }
         let header = header(self.lineage.current().id, self.accepted(peer)?);
         let payload = [&header[..], &request.payload].concat().into();
         Some(PeerRequest { group: request.group, kind: request.kind | ENVELOPED, payload })
@@ -45,25 +42,18 @@ impl IncarnationGuard {
         send: impl Fn(PeerRequest) -> F,
     ) -> Result<Bytes, TransportError> {
         self.require_unrefused(peer)?;
-        let mut malformed = None;
         if let Some(sealed) = self.seal(peer, &request) {
-            let is_enveloped = sealed.kind & ENVELOPED != 0;
-            let answer = send(sealed).await;
-            let Err(TransportError::Rejected { rejection, .. }) = &answer else { return answer };
-            match rejection {
-                PeerRejection::Unavailable(reason) if reason == NOT_GREETED => {}
-                // The peer may have been downgraded.
-                PeerRejection::Malformed(_) if is_enveloped => malformed = Some(answer),
-                _ => return answer,
+            match send(sealed).await {
+                Err(TransportError::Rejected {
+                    rejection: PeerRejection::Unavailable(reason),
+                    ..
+                }) if reason == NOT_GREETED => {}
+                answer => return answer,
             }
         }
         let late = || TransportError::Timeout { node: peer, timeout_ms: millis(timeout) };
         runtime::timeout(timeout, self.greet(peer)).await.map_err(|_| late())??;
-        let sealed = self.seal(peer, &request).ok_or_else(late)?;
-        match malformed {
-            Some(answer) if sealed.kind & ENVELOPED != 0 => answer,
-            _ => send(sealed).await,
-        }
+        send(self.seal(peer, &request).ok_or_else(late)?).await
     }
 }
 
@@ -97,7 +87,7 @@ impl Transport for IncarnationGuard {
     }
 }
 
-/// Passes on the messages of accepted incarnations, and those of versions that name none.
+/// Passes on the messages of accepted incarnations.
 pub(crate) struct GuardedHandler {
     pub(crate) guard: Arc<IncarnationGuard>,
     pub(crate) handler: Arc<dyn PeerHandler>,
@@ -113,15 +103,15 @@ impl PeerHandler for GuardedHandler {
         if request.group == NO_GROUP {
             return guard.answer(from, &request).await;
         }
-        if request.kind & ENVELOPED != 0 {
-            let expected = guard.accepted(from).map(|id| header(id, guard.lineage.current().id));
-            let expected = expected.filter(|header| request.payload.starts_with(header));
-            let header = expected.ok_or_else(|| PeerRejection::Unavailable(NOT_GREETED.into()))?;
-            request.payload = request.payload.slice(header.len()..);
-            request.kind -= ENVELOPED;
-        } else if !guard.admits_unguarded(from) {
-            return Err(PeerRejection::Unavailable(NOT_GREETED.into()));
+        let not_greeted = || PeerRejection::Unavailable(NOT_GREETED.into());
+        if request.kind & ENVELOPED == 0 {
+            guard.report_old_version(from);
+            return Err(not_greeted());
         }
+        let expected = guard.accepted(from).map(|id| header(id, guard.lineage.current().id));
+        let header = expected.filter(|it| request.payload.starts_with(it)).ok_or_else(not_greeted)?;
+        request.payload = request.payload.slice(header.len()..);
+        request.kind -= ENVELOPED;
         handler.handle(from, request).await
     }
 }

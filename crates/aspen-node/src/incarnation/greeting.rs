@@ -43,8 +43,8 @@ pub(super) struct PendingGreeting {
 }
 
 impl IncarnationGuard {
-    /// Succeeds if the two nodes accept each other, or the peer does not know greetings. The
-    /// exchange continues if the future is dropped.
+    /// Succeeds if the two nodes accept each other. The exchange continues if the future is
+    /// dropped.
     pub(crate) fn greet(&self, peer: NodeId) -> Outcome {
         let mut state = self.state.lock();
         let is_running = |it: &&PendingGreeting| {
@@ -67,17 +67,13 @@ impl IncarnationGuard {
         self.require_unrefused(peer)?;
         let payload = self.greeting_for(peer).map_err(|error| unreachable(peer, error))?;
         let request = PeerRequest { group: NO_GROUP, kind: GREETING, payload };
-        match self.transport.call(peer, Lane::Consensus, request, GREETING_TIMEOUT).await {
-            Err(TransportError::Rejected { rejection: PeerRejection::NoSuchGroup(_), .. })
-                if self.admits_unguarded(peer) =>
-            {
-                self.state.lock().unguarded.insert(peer);
-            }
-            answer => {
-                let theirs = codec::decode(&answer?).map_err(|error| unreachable(peer, error))?;
-                self.require_mutual(peer, &theirs).await?;
-            }
+        let answer = self.transport.call(peer, Lane::Consensus, request, GREETING_TIMEOUT).await;
+        if let Err(TransportError::Rejected { rejection: PeerRejection::NoSuchGroup(_), .. }) = answer {
+            self.report_old_version(peer);
+            return Err(unreachable(peer, "it runs version 0.1.4 or older; upgrade it"));
         }
+        let theirs = codec::decode(&answer?).map_err(|error| unreachable(peer, error))?;
+        self.require_mutual(peer, &theirs).await?;
         self.note_accepted_by(peer);
         self.save().await;
         Ok(())
@@ -174,7 +170,6 @@ impl IncarnationGuard {
         }
         let is_new = seen.is_none_or(|seen| seen.latest != current);
         state.changes += u64::from(is_new);
-        state.unguarded.remove(&peer);
         state.acquaintances.seen.entry(peer).or_insert(Sighting::new(current)).latest = current;
         if theirs.seen.as_ref().is_some_and(|seen| seen.excludes(&self.lineage)) {
             state.acquaintances.refused_by.get_or_insert(peer);

@@ -149,30 +149,24 @@ async fn a_copied_cluster_and_its_original_refuse_each_other_and_continue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_can_be_downgraded_and_upgraded_again() {
-    let routes: Arc<Routes> = Arc::default();
-    let (dirs, [first, _]) = pair(&routes).await;
-    routes.0.lock().insert(NodeId::new(2), Arc::new(Echo));
-    assert!(first.reaches(2).await);
-    let second = dirs[1].start(2, "here", &routes).listen(&routes);
-    assert!(second.reaches(1).await && first.reaches(2).await);
-    assert!(first.0.state.lock().unguarded.is_empty());
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_version_is_a_copy_once_the_upgrade_is_finished() {
-    let (routes, twin): (Arc<Routes>, _) = (Arc::default(), NodeId::new(2));
-    let (_, [first, _]) = pair(&routes).await;
-    routes.0.lock().insert(twin, Arc::new(Echo));
-    assert!(first.reaches(2).await);
-    first.0.rule_out_downgrades();
+async fn a_peer_without_greetings_is_cut_off_and_reported_once_a_minute() {
+    let (routes, old): (Arc<Routes>, _) = (Arc::default(), NodeId::new(2));
+    let first = Arc::<Directory>::default().start(1, "here", &routes).listen(&routes);
+    let logged_at = || first.0.state.lock().old_version_logged_at;
+    routes.0.lock().insert(old, Arc::new(Echo));
     assert!(!first.reaches(2).await);
+    let first_report = logged_at();
+    assert!(first_report.is_some());
+
     let handler = GuardedHandler { guard: first.0.clone(), handler: Arc::new(Echo) };
-    let request = PeerRequest { group: GroupId::META, kind: 1, payload: Bytes::new() };
-    assert!(matches!(
-        handler.handle(twin, request.clone()).await,
-        Err(PeerRejection::Unavailable(_))
-    ));
-    assert_eq!(first.0.refused_copies(), [twin]);
-    assert_eq!(handler.handle(NodeId::new(3), request).await, Ok(Bytes::new()), "it never greeted");
+    for is_logged_again in [false, true] {
+        runtime::sleep(REPORT_REFUSAL_FOR / 2).await;
+        let request = PeerRequest { group: GroupId::META, kind: 1, payload: Bytes::new() };
+        let answer = handler.handle(old, request).await;
+        assert!(matches!(answer, Err(PeerRejection::Unavailable(_))), "{answer:?}");
+        assert_eq!(logged_at() != first_report, is_logged_again);
+    }
+
+    let upgraded = Arc::<Directory>::default().start(2, "here", &routes).listen(&routes);
+    assert!(upgraded.reaches(1).await && first.reaches(2).await);
 }

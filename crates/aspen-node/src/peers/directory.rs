@@ -120,8 +120,7 @@ impl Directory {
         if counts { introduced.records.clone() } else { Vec::new() }
     }
 
-    /// As many peers as a ticket holds, `first` among them. Their host names are left out, because
-    /// Aspen 0.1.1 cannot read a ticket that has any.
+    /// As many peers as a ticket holds, `first` among them. Their host names are left out.
     pub(crate) fn ticket_peers(&self, first: NodeId) -> Vec<PeerAddress> {
         let records = self.records.read();
         let others = records.values().filter(|it| it.id != first && !self.is_hidden(it.id));

@@ -89,7 +89,7 @@ pub(super) async fn check_cluster(
     count: ShardCount,
     space: &Space,
 ) -> Result<(), ControlError> {
-    check_versions(core, known).await?;
+    require_answers(core, known).await?;
     if let Some(stall) = find_stall(core).await {
         return Err(ControlError::Unavailable(format!(
             "the resize has not begun, because of {stall}; wait for that node, or remove it"
@@ -134,20 +134,17 @@ fn check_start(registry: &Registry, count: ShardCount) -> Result<bool, ControlEr
     Ok(false)
 }
 
-/// A node of an earlier version cannot read the steps of a resize, and would stop.
-async fn check_versions(core: &Core, registry: &Registry) -> Result<(), ControlError> {
+/// Fails if another node does not answer.
+async fn require_answers(core: &Core, registry: &Registry) -> Result<(), ControlError> {
     let others = registry.nodes.keys().copied().filter(|node| *node != core.node);
     let asked = others.map(|node| async move {
-        let request = ClientRequest::Control(ControlRequest::ShardEras);
-        let answer = ask(core, node, request).await;
-        let knows = matches!(answer, Some(ClientResponse::Control(Ok(_))));
-        (!knows).then_some(node)
+        let answer = ask(core, node, ClientRequest::Control(ControlRequest::ShardEras)).await;
+        (!matches!(answer, Some(ClientResponse::Control(Ok(_))))).then_some(node)
     });
-    let unable: Vec<NodeId> = join_all(asked).await.into_iter().flatten().collect();
-    let Some(node) = unable.first() else { return Ok(()) };
+    let Some(node) = join_all(asked).await.into_iter().flatten().next() else { return Ok(()) };
     Err(ControlError::Unavailable(format!(
-        "node {node} does not answer, or runs a version that cannot change the number of shards: \
-         all nodes must answer when it begins; remove those that are gone for good"
+        "node {node} does not answer: all nodes must answer when a resize begins; remove those \
+         that are gone for good"
     )))
 }
 

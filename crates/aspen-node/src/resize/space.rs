@@ -19,7 +19,7 @@ pub(super) const MIB: u64 = 1 << 20;
 /// The size to which a new replica's write-ahead log grows while it is filled.
 const FILLING_WAL_BYTES: u64 = 128 * MIB;
 
-/// The reports of the nodes that have responded. Those before version 0.1.3 give none.
+/// The reports of the nodes that have responded.
 pub(super) struct Space(pub(super) BTreeMap<NodeId, NodeSpace>);
 
 pub(crate) async fn report(core: &Core, _: Caller, _: GetSpace) -> Result<NodeSpace, RequestError> {

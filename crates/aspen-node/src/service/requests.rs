@@ -5,7 +5,7 @@ use aspen_core::request::access::{
     GetCookies, IssueTicket, ListTickets, ReissueTicket, RevokeTicket,
 };
 use aspen_core::request::backup::{
-    GetAgedTtls, GetBackupJob, GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups,
+    GetAgedTtls, GetBackupJob, GetGrantedTtls, GetRestoringGroups,
 };
 use aspen_core::request::commit::{EndTransactions, RenewLocks, ValidateNow};
 use aspen_core::request::contention::{EndClaim, GetContendedKeys, ProtectReads, TakeTurn};
@@ -84,7 +84,6 @@ handlers! {
     SetVoting => super::cluster::control::set_voting,
     SetReplication => replication::set,
     GetReplication => replication::status,
-    GetConsistentRevisions => backup::consistent_revisions,
     GetRestoringGroups => backup::restoring_groups,
     GetGrantedTtls => backup::granted_ttls,
     GetAgedTtls => backup::aged_ttls,

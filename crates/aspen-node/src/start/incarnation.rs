@@ -12,12 +12,12 @@ use crate::compose::{Acquaintances, IncarnationGuard, Lineage};
 use crate::data_dir::{DataDir, DataDirError, write_json};
 use crate::{JoinFailure, StartError};
 
-/// Records this start. Returns `None` if no start was ever recorded and the disk is full.
+/// Records this start.
 pub(super) async fn begin(
     dir: &DataDir,
     own: NodeRecord,
     transport: Arc<dyn Transport>,
-) -> Result<Option<Arc<IncarnationGuard>>, StartError> {
+) -> Result<Arc<IncarnationGuard>, StartError> {
     let (lineage_file, peers_file) = (dir.lineage_file(), dir.acquaintances_file());
     let recorded = runtime::spawn_blocking(move || {
         let acquaintances: Acquaintances = match read(&peers_file) {
@@ -31,18 +31,19 @@ pub(super) async fn begin(
     });
     let (lineage, acquaintances) = recorded.await??;
     let sink = Arc::new(PeerFiles::new(dir));
-    Ok(lineage.map(|it| IncarnationGuard::new(own.id, it, acquaintances, transport, sink)))
+    Ok(IncarnationGuard::new(own.id, lineage, acquaintances, transport, sink))
 }
 
-fn extend(path: &Path, addresses: Vec<String>) -> Result<Option<Lineage>, DataDirError> {
+fn extend(path: &Path, addresses: Vec<String>) -> Result<Lineage, DataDirError> {
     let previous = read(path)?;
     let next = Lineage::next(previous.as_ref(), addresses);
     match write_json(path, &next) {
-        Ok(()) => Ok(Some(next)),
-        // A node must start on a full disk. Its peers take it for the previous process.
+        Ok(()) => Ok(next),
+        // A node must start on a full disk. Its peers take it for the previous process. A first
+        // start must be recorded, or they would take the next one for a copy.
         Err(error) => {
             tracing::warn!(%error, "failed to record this start");
-            Ok(previous)
+            previous.ok_or(error)
         }
     }
 }

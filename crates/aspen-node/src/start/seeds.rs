@@ -23,12 +23,8 @@ const ADDRESSES_MAX: usize = 32;
 /// How much of a response is read.
 const RESPONSE_BYTES_MAX: u64 = 16 * 1024;
 
-/// The body with which versions before 0.1.2 respond to `/peer`.
-const OLDER_NODE: &str = "there are /health, /ready and /metrics";
-
-/// Returns the members that answer, with `None` for one that is too old to give its key. A node
-/// starts its listener only once it is a member.
-pub(super) async fn find_members(seeds: &str) -> Vec<Option<PeerAddress>> {
+/// Returns the members that answer. A node starts its listener only once it is a member.
+pub(super) async fn find_members(seeds: &str) -> Vec<PeerAddress> {
     let resolving = list_items(seeds).map(|seed| attempt(seed.to_owned(), resolve(seed)));
     let addresses = join_all(resolving).await.into_iter().flatten().flatten();
     let asking: Vec<_> = addresses.map(|it| attempt(it.to_string(), ask(it))).collect();
@@ -45,16 +41,12 @@ async fn resolve(seed: &str) -> io::Result<Vec<SocketAddr>> {
     Ok(lookup_host(seed).await?.take(ADDRESSES_MAX).collect())
 }
 
-async fn ask(address: SocketAddr) -> io::Result<Option<PeerAddress>> {
+async fn ask(address: SocketAddr) -> io::Result<PeerAddress> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(format!("GET /peer HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
     let mut response = String::new();
     stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response).await?;
     let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body.trim());
-    if body == OLDER_NODE {
-        tracing::warn!(%address, "this seed must be upgraded before a node can join through it");
-        return Ok(None);
-    }
     let not_aspen = |_| io::Error::other("this is not the `ops_listen` address of a node");
-    Ok(Some(PeerAddress::from(&body.parse::<NodeRecord>().map_err(not_aspen)?)))
+    Ok(PeerAddress::from(&body.parse::<NodeRecord>().map_err(not_aspen)?))
 }

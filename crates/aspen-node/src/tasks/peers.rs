@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::capability::Capability;
 use aspen_core::{NodeId, NodeRecord, Rights, runtime};
 
 use super::idle_period::IdlePeriod;
@@ -56,10 +55,6 @@ pub(super) async fn keep_current(core: Arc<Core>, sink: Option<Arc<dyn PeerSink>
 pub(super) async fn greet_all(core: Arc<Core>) {
     let Some(guard) = &core.incarnation else { return };
     loop {
-        // This capability came with greetings.
-        if core.registry().enabled.contains(Capability::SORTED_RUNS) {
-            guard.rule_out_downgrades();
-        }
         for peer in core.other_nodes() {
             if !guard.is_accepted_by(peer) && core.links.peer_online(peer) {
                 drop(guard.greet(peer));

@@ -213,31 +213,6 @@ async fn poll(
     }
 }
 
-/// Clients of 0.1.0 open another session with the same group after `Moved`, for ever: their
-/// programs waited for changes that never came.
-#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
-#[cfg_attr(madsim, madsim::test)]
-async fn a_watch_that_does_not_follow_its_keys_is_ended() {
-    let dir = tempfile::tempdir().unwrap();
-    let running = start(&machines::<3>(&dir), 1).await;
-    let (node, client) = (&running[0].node, running[0].node.client());
-    let after = client.set(key(1), Value::default()).await.unwrap().revision;
-    resize(&client, ResizeRequest::Start { shards: 2, mb_per_s: None }).await;
-    wait_for(&client, |phase| phase == ResizePhase::Done).await;
-    let mut errors = Vec::new();
-    for session in 0..20 {
-        for sequence in 0.. {
-            if let Err(error) = poll(node, (session, sequence), after).await {
-                errors.push(error);
-                break;
-            }
-        }
-    }
-    assert!(matches!(errors[0], WatchPollError::Read(ReadError::Moved(_))), "{errors:?}");
-    assert!(matches!(errors[19], WatchPollError::Read(ReadError::Invalid(_))), "{errors:?}");
-    stop(running).await;
-}
-
 /// A poll waited at a replica that lacked the last change, while its node learned that the keys had
 /// moved. It answered that it had told all, and the watch went on in the new shards with a gap.
 #[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]

@@ -39,7 +39,7 @@ async fn endpoint() -> Endpoint {
 /// Begins a hello, sends on every stream that it is given, and ends none, until it is sent away.
 /// Returns `None` if that happens before the hello: a busy node lets some handshakes time out.
 async fn flood(from: &Endpoint, node: EndpointAddr) -> Option<()> {
-    let connection = from.connect(node, b"aspen/client/1").await.ok()?;
+    let connection = from.connect(node, b"aspen/client/2").await.ok()?;
     let hello_len = 500_u32.to_le_bytes();
     let (mut hello, _answer) = connection.open_bi().await.ok()?;
     hello.write_all(&hello_len).await.ok()?;

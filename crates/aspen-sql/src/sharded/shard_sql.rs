@@ -14,7 +14,7 @@ use super::{QueriedShards, ShardedSql};
 /// The pause before another replica is asked for what the last one did not have in its database.
 const BEHIND_PAUSE: Duration = Duration::from_millis(20);
 
-/// Begins these queries. It is a comment, so that nodes before version 0.1.4 ignore it.
+/// Begins these queries. It is a comment, so that SQLite ignores it.
 const SUBQUERY_MARK: &str = "/* aspen subquery */ ";
 
 impl ShardedSql {

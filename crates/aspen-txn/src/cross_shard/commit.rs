@@ -141,7 +141,7 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         hints: &CommitHints,
     ) -> Result<Results, WriteError> {
         let (mut lock_wait, mut has_met_lock) = (LockWait::new(&self.options), false);
-        let mut unlogged = UnloggedReads::of(&self.resolver, parts, hints);
+        let mut unlogged = UnloggedReads::of(parts, hints);
         let mut long_lock_ms = None;
         loop {
             let (began, lock_ms) = (runtime::now(), long_lock_ms.unwrap_or(self.options.lock_ms));
@@ -171,8 +171,8 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
     }
 
     /// Returns a longer lock timeout if a large transaction was aborted despite its renewals, as
-    /// by a snapshot or an older node. The first attempt does not ask for it, because a coordinator
-    /// that dies blocks others for that long.
+    /// by a snapshot. The first attempt does not ask for it, because a coordinator that
+    /// dies blocks others for that long.
     async fn lock_ms_for_slow_link(&self, parts: &Parts, took: Duration) -> Option<u64> {
         let bytes = parts.len_bytes();
         if bytes < SLOW_COMMIT_BYTES_MIN || took < Duration::from_millis(self.options.lock_ms) {
@@ -180,7 +180,7 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         }
         // Nodes refuse long locks from a scoped ticket.
         let scope = self.resolver.shard(parts.deciding_shard).ok()?.readable_keys().await.ok()?;
-        (scope? == KeyRange::all().into()).then(|| (2 * took.as_millis() as u64).min(LOCK_MS_MAX))
+        (scope == KeyRange::all().into()).then(|| (2 * took.as_millis() as u64).min(LOCK_MS_MAX))
     }
 
     async fn attempt(

@@ -250,7 +250,7 @@ impl<S: Participant + ?Sized + 'static> Shards for CrossShardStore<S> {
         self.consistent_revisions(keys, &self.owners_of(keys, optional).await).await
     }
 
-    async fn readable_keys(&self) -> Result<Option<KeySet>, ReadError> {
+    async fn readable_keys(&self) -> Result<KeySet, ReadError> {
         let any = self.resolver.shard(ShardId::default()).map_err(WriteError::into_read_error)?;
         any.readable_keys().await
     }

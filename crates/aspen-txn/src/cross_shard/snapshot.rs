@@ -92,7 +92,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         Ok(is_unchanged)
     }
 
-    /// Has a node lock the keys. Falls back to the ways that nodes before version 0.1.4 support.
+    /// Locks the keys, through a node if the store has any.
     async fn revisions_of_busy(
         &self,
         keys: &KeySet,
@@ -100,14 +100,9 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
     ) -> Result<Revisions, WriteError> {
         let first = self.resolver.shard(owners.first().copied().unwrap_or_default())?;
         let keys = &self.coarsened(keys).await?;
-        if let Some(found) = first.shared_snapshot(keys, owners).await? {
-            return Ok(found);
-        }
-        match (self.locked_snapshot(keys, owners).await, covering(keys.ranges())) {
-            (Err(denied), Some(range)) if matches!(denied.failure, WriteFailure::Denied(_)) => {
-                first.snapshot_of_store(&range).await.map_err(to_write_error)?.ok_or(denied)
-            }
-            (found, _) => found,
+        match first.shared_snapshot(keys, owners).await? {
+            Some(found) => Ok(found),
+            None => self.locked_snapshot(keys, owners).await,
         }
     }
 
@@ -116,7 +111,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         if keys.ranges().len() <= runtime::limit("EXACT_RANGES_MAX", EXACT_RANGES_MAX, 1) {
             return Ok(keys.clone());
         }
-        let readable = self.readable_keys().await.map_err(to_write_error)?.unwrap_or_default();
+        let readable = self.readable_keys().await.map_err(to_write_error)?;
         let place =
             |range: &KeyRange| readable.ranges().partition_point(|own| own.start <= range.start);
         Ok(keys.ranges().chunk_by(|a, b| place(a) == place(b)).filter_map(covering).collect())

@@ -20,16 +20,11 @@ pub(super) struct UnloggedReads(Conflicts);
 
 impl UnloggedReads {
     /// Returns `None` if the commit should prepare all its participants.
-    pub(super) fn of<S: Participant + ?Sized>(
-        resolver: &Resolver<S>,
-        Parts { deciding_shard, parts }: &Parts,
-        hints: &CommitHints,
-    ) -> Option<Self> {
-        let is_able = |shard| resolver.shard(shard).is_ok_and(|store| store.can_validate_now());
+    pub(super) fn of(Parts { deciding_shard, parts }: &Parts, hints: &CommitHints) -> Option<Self> {
         let mut reads = Conflicts::new();
         for (&shard, part) in parts {
             let only_reads = part.success.is_empty() && part.compares.is_empty();
-            if only_reads && shard != *deciding_shard && is_able(shard) {
+            if only_reads && shard != *deciding_shard {
                 let revision = hints.read_revisions.get(&shard).copied();
                 let checks = part.read_conflicts.iter().map(|read| since_read(read, revision));
                 reads.extend(checks.collect::<Option<Vec<_>>>().map(|checks| (shard, checks)));
@@ -37,7 +32,7 @@ impl UnloggedReads {
         }
         let is_eager = hints.avoids_read_locks || runtime::buggify("avoid-read-locks");
         let is_worthwhile = reads.len() >= if is_eager { 1 } else { SHARDS_MIN };
-        (is_worthwhile && parts.contains_key(deciding_shard) && is_able(*deciding_shard))
+        (is_worthwhile && parts.contains_key(deciding_shard))
             .then_some(Self(reads))
     }
 

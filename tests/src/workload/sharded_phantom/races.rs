@@ -125,7 +125,7 @@ async fn recreated_key(client: &Client, round: u64) -> RaceResult {
     client.set(absent.clone(), text(1)).await.ok()?;
     client.delete(absent.clone()).await.ok()?;
     match tx.commit().await {
-        Ok(_) => client.shard_for_key(&absent).await.ok()?.can_validate_now().then_some(false),
+        Ok(_) => Some(false),
         Err(error) => matches!(error, TransactionError::Conflict(_)).then_some(true),
     }
 }

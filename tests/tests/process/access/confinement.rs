@@ -6,7 +6,6 @@ use aspen_client::{Client, PeerAddress, Ticket};
 use aspen_core::access::LeaseOwner;
 use aspen_core::request::EncodedRequest;
 use aspen_core::request::access::IssueTicket;
-use aspen_core::request::backup::GetConsistentRevisions;
 use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
 use aspen_core::{
     ClientId, ClientRequest, ClientResponse, Command, CommitStep, Consistency, ControlResponse,
@@ -210,8 +209,6 @@ async fn process_shared_state_is_out_of_a_scoped_tickets_reach() {
             "{error}"
         );
     }
-    let own = GetConsistentRevisions { group: GROUP, range: KeyRange::prefix("b/") };
-    world.holder.request(&own).await.unwrap();
     check_snapshot_requests(&world.holder).await;
 
     for count in 0..17 {

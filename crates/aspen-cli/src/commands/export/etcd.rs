@@ -88,7 +88,7 @@ async fn copy(
     Ok((builder.finish().await.map_err(CliError::io(TEMPORARY))?, keys))
 }
 
-/// A swap that cannot match returns what is stored, also on nodes of 0.1.2.
+/// A swap that cannot match returns what is stored.
 async fn read_auth(client: &Client) -> Result<AuthStore, CliError> {
     let swap = SwapEtcdAuth { expected: "\0".into(), new: "\0".into() };
     AuthStore::decode(client.request(&swap).await?)

@@ -111,7 +111,7 @@ async fn a_refused_query_is_invalid_input() {
 }
 
 #[tokio::test]
-async fn parameters_are_typed_and_never_dropped_for_an_old_node() {
+async fn parameters_are_typed_and_never_dropped() {
     let values = ["-7", "07", "\"7\"", "null", "a=b", "123456789012345678901"];
     let flags = values.into_iter().flat_map(|value| ["--param", value]);
     let cli = Cli::try_parse_from(["aspen", "sql", "q"].into_iter().chain(flags)).unwrap();

@@ -1,9 +1,13 @@
 //! The model as one of several shards.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 
 use super::{MemoryStore, refused, transaction};
-use crate::{
+use crate::access::KeySet;
+use crate::request::commit::TransactionEnd;
+use crate::{ShardId, Revision, KeyRange, 
     Access, CommitReply, CommitStep, LoadStep, LockHeld, PartState, Participant, PartsReply,
     PartsRequest, Pins, ReadConflict, ReadError, Reply, TransactionId, Validation, WriteError,
     runtime,
@@ -67,10 +71,6 @@ impl Participant for MemoryStore {
         Ok(self.validate_reads(&reads))
     }
 
-    fn can_validate_now(&self) -> bool {
-        true
-    }
-
     async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation> {
         Some(self.validate_reads(&reads))
     }
@@ -110,5 +110,29 @@ impl Participant for MemoryStore {
             Reply::Loaded { is_repeated, .. } => Ok(is_repeated),
             other => Err(refused(other)),
         }
+    }
+
+    async fn renew_locks(&self, _: TransactionId) -> bool {
+        false
+    }
+
+    async fn end_transactions(&self, _: Vec<TransactionEnd>) -> bool {
+        false
+    }
+
+    fn chooses_lease_ids(&self) -> bool {
+        false
+    }
+
+    async fn shared_snapshot(
+        &self,
+        _: &KeySet,
+        _: &[ShardId],
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError> {
+        Ok(None)
+    }
+
+    async fn readable_keys(&self) -> Result<KeySet, ReadError> {
+        Ok(KeyRange::all().into())
     }
 }

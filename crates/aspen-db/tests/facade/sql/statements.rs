@@ -1,7 +1,7 @@
 //! Bound parameters and pages.
 
 use aspen_core::request::sql::{SqlPage, SqlPaging, SqlPosition, SqlStatement};
-use aspen_core::{SqlError, SqlParameters, SqlQuery, SqlReply, SqlRequest};
+use aspen_core::{SqlError, SqlParameters, SqlRequest};
 use aspen_db::testing::TestCluster;
 use aspen_layers::sql::execute;
 use futures_util::TryStreamExt;
@@ -20,16 +20,6 @@ pub(super) async fn page(
     position: &Option<SqlPosition>,
 ) -> Result<SqlPage, SqlError> {
     execute(db.client(), &in_pairs(query, position)).await
-}
-
-/// Knows only the requests of version 0.1.3.
-struct OldNode(Aspen);
-
-#[async_trait::async_trait]
-impl SqlQuery for OldNode {
-    async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
-        self.0.client().sql(request).await
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,26 +45,23 @@ async fn every_placeholder_needs_its_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_show_one_state_with_old_and_new_requests() {
+async fn pages_show_one_state() {
     let db = open(3).await;
-    let (table, old) = (db.table::<i64, i64>("t"), OldNode(db.clone()));
-    for store in [db.client() as &dyn SqlQuery, &old] {
-        for key in 0..5 {
-            table.put(key, &key).await.unwrap();
-        }
-        let (mut values, mut position) = (Vec::new(), None);
-        for _ in 0..3 {
-            let statement = in_pairs("SELECT value FROM t", &position);
-            let page = execute(store, &statement).await.unwrap();
-            table.put(4, &-1).await.unwrap();
-            if position.is_some() {
-                assert_eq!(execute(db.client(), &statement).await.unwrap(), page);
-            }
-            values.extend(page.reply.rows.into_iter().flat_map(|row| row.0));
-            position = page.next;
-        }
-        assert_eq!((values, position), (Vec::from_iter((0..5).map(SqlValue::Integer)), None));
+    let table = db.table::<i64, i64>("t");
+    for key in 0..5 {
+        table.put(key, &key).await.unwrap();
     }
+    let (mut values, mut position) = (Vec::new(), None);
+    for _ in 0..3 {
+        let first = page(&db, "SELECT value FROM t", &position).await.unwrap();
+        table.put(4, &-1).await.unwrap();
+        if position.is_some() {
+            assert_eq!(page(&db, "SELECT value FROM t", &position).await.unwrap(), first);
+        }
+        values.extend(first.reply.rows.into_iter().flat_map(|row| row.0));
+        position = first.next;
+    }
+    assert_eq!((values, position), (Vec::from_iter((0..5).map(SqlValue::Integer)), None));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -92,8 +92,7 @@ pub(crate) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptio
 
 const HAS_LEFT: &str = "; it has left all of its groups";
 
-/// Returns whether a refusal tells a removed node that it can stop. Versions before 0.1.5 refuse it
-/// while groups may still need its vote, and never add this.
+/// Returns whether a refusal tells a removed node that it can stop.
 pub(crate) fn says_node_has_left(refusal: &str) -> bool {
     refusal.ends_with(HAS_LEFT)
 }

@@ -14,7 +14,7 @@ use aspen_core::{
     SqlRequest, WriteError, runtime,
 };
 use aspen_layers::Namespace;
-use aspen_layers::sql::{SqlCursor, take_namespace, take_revisions};
+use aspen_layers::sql::{SqlCursor, };
 use aspen_sharding::ShardedStore;
 use aspen_storage::{QueriedShards, QueryAccess, ShardedSql};
 use async_trait::async_trait;
@@ -164,24 +164,22 @@ impl AllShardsSql {
         self.run(request).await.map_err(|error| self.retry_elsewhere_if_stopping(error))
     }
 
-    async fn run(&self, mut request: SqlRequest) -> Result<SqlReply, SqlError> {
+    async fn run(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
         let sharded = self.client.sharded().await?;
         if let Some(shard) = sharded.only() {
             return shard.sql(request).await;
         }
-        let namespace = take_namespace(&mut request)?;
         let result = self.sql.run(Arc::new(ClientShards::new(sharded)), request.clone()).await;
-        self.retry_with_layers(None, namespace, request, result).await
+        self.retry_with_layers(None, request, result).await
     }
 
-    /// Runs a query again if it may have failed because it names a collection or a typed table.
-    /// Those span shards, so a query of one `group` sees them only if that is the only shard.
-    /// An older client's request for a page always fails at first, and is answered here.
+    /// Runs a query again if it may have failed because it names a collection or a typed table of
+    /// the root namespace. Those span shards, so a query of one `group` sees them only if that is
+    /// the only shard.
     pub(crate) async fn retry_with_layers(
         &self,
         group: Option<GroupId>,
-        namespace: Namespace,
-        mut request: SqlRequest,
+        request: SqlRequest,
         result: Result<SqlReply, SqlError>,
     ) -> Result<SqlReply, SqlError> {
         // `NotAllowed` is the error for a collection that has the name of an internal table.
@@ -193,42 +191,8 @@ impl AllShardsSql {
         {
             return Err(error);
         }
-        let Some(revisions) = take_revisions(&mut request) else {
-            let shards = Arc::new(ClientShards::new(self.client.sharded().await?));
-            return self.run_on_layers(shards, namespace, request, error).await;
-        };
-        self.run_at(revisions, namespace, request).await.map_err(expire_cursor)
-    }
-
-    /// Runs a query at a revision of each shard.
-    async fn run_at(
-        &self,
-        revisions: Vec<Revision>,
-        namespace: Namespace,
-        request: SqlRequest,
-    ) -> Result<SqlReply, SqlError> {
-        let shards = self.shards(None, Some(revisions)).await?;
-        match self.sql.run(shards.clone(), request.clone()).await {
-            Err(error @ (SqlError::InvalidSql(_) | SqlError::NotAllowed(_))) => {
-                self.run_on_layers(shards, namespace, request, error).await
-            }
-            result => result,
-        }
-    }
-
-    async fn run_on_layers(
-        &self,
-        shards: Arc<ClientShards>,
-        namespace: Namespace,
-        request: SqlRequest,
-        error: SqlError,
-    ) -> Result<SqlReply, SqlError> {
-        let mut names = ShardedSql::names_in(&request.query);
-        if shards.revisions.is_some() {
-            // The next page may run on an older node. Without names no index is used, so both
-            // return the rows in the same order.
-            names.clear();
-        }
+        let shards = Arc::new(ClientShards::new(self.client.sharded().await?));
+        let (namespace, names) = (Namespace::default(), ShardedSql::names_in(&request.query));
         self.sql
             .retry_with_tables(shards, request, error, move |name, read| {
                 layer_tables::open(&namespace, name, &names, read)

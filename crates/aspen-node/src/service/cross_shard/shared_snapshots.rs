@@ -86,7 +86,7 @@ fn not_running() -> RequestError {
 }
 
 /// Returns the store, if `group` is one of its current shards.
-pub(crate) fn store_with(
+fn store_with(
     core: &Core,
     group: GroupId,
 ) -> Result<Option<CrossShardStore<ShardClient>>, RequestError> {

@@ -4,16 +4,15 @@ use std::collections::BTreeSet;
 
 use aspen_core::request::RequestError;
 use aspen_core::request::backup::{
-    BackupJob, GetAgedTtls, GetBackupJob, GetConsistentRevisions, GetGrantedTtls,
+    BackupJob, GetAgedTtls, GetBackupJob, GetGrantedTtls,
     GetRestoringGroups,
 };
-use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, Shards};
+use aspen_core::{Caller, ErrorKind, GroupId, NodeId, };
 
 use super::damage;
 use super::not_here;
 use crate::core::Core;
 use crate::peers::remote;
-use crate::service::cross_shard::shared_snapshots::store_with;
 
 /// What this node knows of the cluster's backup job.
 #[derive(Default)]
@@ -24,15 +23,6 @@ pub(crate) struct BackupJobState {
     /// The spans without restore points that the job has found while it ran here.
     #[cfg(not(madsim))]
     pub(crate) gaps: std::sync::atomic::AtomicU64,
-}
-
-pub(crate) async fn consistent_revisions(
-    core: &Core,
-    _: Caller,
-    request: GetConsistentRevisions,
-) -> Result<Option<Vec<(ShardId, Revision)>>, RequestError> {
-    let Some(shards) = store_with(core, request.group)? else { return Ok(None) };
-    Ok(Some(shards.snapshot(&request.range).await?.into_iter().collect()))
 }
 
 pub(crate) async fn granted_ttls(

@@ -1,9 +1,12 @@
 //! Leases beside a shard that answers late.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{
+use aspen_core::access::KeySet;
+use aspen_core::request::commit::TransactionEnd;
+use aspen_core::{TransactionId, PartsRequest, PartsReply, LoadStep, 
     CommitReply, CommitStep, Key, KeyRange, KeyValueStore, LeaseGrant, LeaseId, LeaseRevocation,
     LeaseStatus, Leases, MemoryStore, Operation, Participant, Pins, ReadConflict, ReadError,
     ReadReply, ReadRequest, Rejection, Revision, ScanPage, ScanRequest, ShardId,
@@ -189,5 +192,41 @@ impl Participant for SlowShard {
 
     fn pins(&self) -> Option<&dyn Pins> {
         Some(self)
+    }
+
+    async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation> {
+        self.validate(reads).await.ok()
+    }
+
+    async fn renew_locks(&self, _: TransactionId) -> bool {
+        false
+    }
+
+    async fn end_transactions(&self, _: Vec<TransactionEnd>) -> bool {
+        false
+    }
+
+    async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError> {
+        self.store.parts(request).await
+    }
+
+    fn chooses_lease_ids(&self) -> bool {
+        false
+    }
+
+    async fn load(&self, step: LoadStep) -> Result<bool, WriteError> {
+        self.store.load(step).await
+    }
+
+    async fn shared_snapshot(
+        &self,
+        _: &KeySet,
+        _: &[ShardId],
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError> {
+        Ok(None)
+    }
+
+    async fn readable_keys(&self) -> Result<KeySet, ReadError> {
+        Ok(KeyRange::all().into())
     }
 }

@@ -1,10 +1,13 @@
 //! The connection of a process to a group, with faults: delays, duplicates, losses and crashes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use aspen_core::{
+use aspen_core::access::KeySet;
+use aspen_core::request::commit::TransactionEnd;
+use aspen_core::{Pins, LoadStep, Revision, KeyRange, 
     CommitReply, CommitStep, Consistency, KeyValueStore, LockHeld, Participant, PartsReply,
     PartsRequest, ReadConflict, ReadError, ReadReply, ReadRequest, Rejection, Reply, Resolution,
     ScanPage, ScanRequest, ShardId, Transaction, TransactionId, TransactionOutcome, Validation,
@@ -307,16 +310,44 @@ impl Participant for Link {
         })
     }
 
-    fn can_validate_now(&self) -> bool {
-        true
-    }
-
     async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation> {
         self.validate(reads).await.ok()
     }
 
     async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError> {
         self.read_with(async { self.group.store.parts(request).await }).await?
+    }
+
+    async fn renew_locks(&self, _: TransactionId) -> bool {
+        false
+    }
+
+    async fn end_transactions(&self, _: Vec<TransactionEnd>) -> bool {
+        false
+    }
+
+    fn pins(&self) -> Option<&dyn Pins> {
+        None
+    }
+
+    fn chooses_lease_ids(&self) -> bool {
+        false
+    }
+
+    async fn load(&self, step: LoadStep) -> Result<bool, WriteError> {
+        self.group.store.load(step).await
+    }
+
+    async fn shared_snapshot(
+        &self,
+        _: &KeySet,
+        _: &[ShardId],
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError> {
+        Ok(None)
+    }
+
+    async fn readable_keys(&self) -> Result<KeySet, ReadError> {
+        Ok(KeyRange::all().into())
     }
 }
 

@@ -40,14 +40,14 @@ fn only_a_large_transaction_gets_a_longer_lock_timeout() {
 
 #[test]
 fn a_large_commit_renews_its_locks_while_every_shard_accepts_that() {
-    for (bytes, is_old_release, renewals) in [(5_000, false, 15), (5_000, true, 1), (10, false, 0)]
+    for (bytes, refuses_hints, renewals) in [(5_000, false, 15), (5_000, true, 1), (10, false, 0)]
     {
         in_virtual_time(async move {
             let Metered { shards, keys, .. } = Metered::new(2);
             for shard in &shards {
                 shard.meter.lock().decide_delay = Duration::from_millis(15_500);
             }
-            shards[0].meter.lock().is_old_release = is_old_release;
+            shards[0].meter.lock().refuses_hints = refuses_hints;
             let store = CrossShardStore::new(shards.clone()).unwrap();
             let pairs = keys.into_iter().map(|key| (key, value(&"v".repeat(bytes)))).collect();
             store.write(WriteCommand::SetMulti { pairs }).await.unwrap();

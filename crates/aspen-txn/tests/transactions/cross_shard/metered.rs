@@ -1,10 +1,13 @@
 //! Shards that take virtual time for each round trip, and count their proposals and turns.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::turn::{Claim, ClaimGuard, Grant, Turns};
-use aspen_core::{
+use aspen_core::access::KeySet;
+use aspen_core::request::commit::TransactionEnd;
+use aspen_core::{PartsRequest, PartsReply, Pins, LoadStep, 
     CommitReply, CommitStep, Consistency, Key, KeyRange, KeyValueStore, MemoryStore, Participant,
     ReadConflict, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, ShardId,
     Transaction, TransactionId, TransactionOutcome, Validation, WriteCommand, WriteError, runtime,
@@ -30,7 +33,7 @@ pub(crate) struct Meter {
     pub(crate) renewals: u32,
     /// Lease reads see the empty store, as on a leader that was deposed long ago.
     pub(crate) has_stale_lease: bool,
-    pub(crate) is_old_release: bool,
+    pub(crate) refuses_hints: bool,
     pub(crate) has_silent_queue: bool,
     /// An abort overtakes the next prepare.
     pub(crate) aborts_next: bool,
@@ -134,15 +137,43 @@ impl Participant for MeteredShard {
     async fn renew_locks(&self, _: TransactionId) -> bool {
         let mut meter = self.meter.lock();
         meter.renewals += 1;
-        !meter.is_old_release
-    }
-
-    fn can_validate_now(&self) -> bool {
-        true
+        !meter.refuses_hints
     }
 
     async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation> {
-        self.validate(reads).await.ok().filter(|_| !self.meter.lock().is_old_release)
+        self.validate(reads).await.ok().filter(|_| !self.meter.lock().refuses_hints)
+    }
+
+    async fn end_transactions(&self, _: Vec<TransactionEnd>) -> bool {
+        false
+    }
+
+    async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError> {
+        self.store.parts(request).await
+    }
+
+    fn pins(&self) -> Option<&dyn Pins> {
+        None
+    }
+
+    fn chooses_lease_ids(&self) -> bool {
+        false
+    }
+
+    async fn load(&self, step: LoadStep) -> Result<bool, WriteError> {
+        self.store.load(step).await
+    }
+
+    async fn shared_snapshot(
+        &self,
+        _: &KeySet,
+        _: &[ShardId],
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError> {
+        Ok(None)
+    }
+
+    async fn readable_keys(&self) -> Result<KeySet, ReadError> {
+        Ok(KeyRange::all().into())
     }
 }
 

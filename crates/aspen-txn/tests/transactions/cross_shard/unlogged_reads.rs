@@ -73,7 +73,7 @@ fn a_commit_starts_over_after_an_early_abort_or_without_a_validation() {
         store.shards[0].meter.lock().aborts_next = true;
         let tx = read_and_set(&store.database, &store.keys, &store.keys[..1]).await;
         assert_eq!(store.cost(tx.commit()).await.1, [4, 0, 0]);
-        store.shards[2].meter.lock().is_old_release = true;
+        store.shards[2].meter.lock().refuses_hints = true;
         let tx = read_and_set(&store.database, &store.keys, &store.keys[..1]).await;
         assert_eq!(store.cost(tx.commit()).await.1, [4, 2, 2]);
     });

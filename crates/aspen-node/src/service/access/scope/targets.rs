@@ -47,7 +47,6 @@ targets! {
     contention::TakeTurn, contention::ProtectReads
         => |request| Target::Footprint(&request.claim.footprint);
     contention::GetContendedKeys => |request| Target::Keys(&request.range);
-    backup::GetConsistentRevisions => |request| Target::Keys(&request.range);
     snapshot::TakeSnapshot => |request| Target::Ranges(&request.ranges);
     commit::ValidateNow => |request| Target::Reads(&request.reads);
     sql::SqlStatement => |_| Target::Sql;
