@@ -1,4 +1,4 @@
-//! Checks that Aspen fits beside crates that link SQLite, use iroh or share its dependencies.
+//! Checks that Aspen fits beside crates that link SQLite or share its dependencies.
 
 mod features;
 
@@ -11,7 +11,6 @@ use crate::failure::{Failure, Outcome};
 use crate::workspace;
 
 const OLDEST_RUSQLITE: &str = "0.41.0";
-const OLDEST_IROH: &str = r#"iroh = { version = "=1.4.1", default-features = false }"#;
 const SQLX: &str =
     r#"sqlx = { version = "0.9", default-features = false, features = ["postgres"] }"#;
 const DIESEL: &str =
@@ -35,7 +34,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 pub(crate) const NEIGHBOURS: Check = Check {
     id: "neighbours",
-    name: "programs with rusqlite, sqlx, diesel, iroh, rustls and reqwest",
+    name: "programs with rusqlite, sqlx, diesel, rustls and reqwest",
     run: |_| programs().map(|()| Verdict::Passed),
 };
 
@@ -53,7 +52,7 @@ fn programs() -> Outcome {
     for alone in [SQLX, DIESEL] {
         resolve(&directory, &["node"], alone)?;
     }
-    let oldest = format!("rusqlite = \"={OLDEST_RUSQLITE}\"\n{OLDEST_IROH}");
+    let oldest = format!("rusqlite = \"={OLDEST_RUSQLITE}\"");
     let newest = "rusqlite = \"0.44\"";
     let together = format!("rusqlite = \"0.43\"\n{SQLX}\n{DIESEL}");
     for (runs, others) in [&oldest, newest, &oldest, &together].into_iter().enumerate() {

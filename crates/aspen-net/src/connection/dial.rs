@@ -14,7 +14,6 @@ use iroh::endpoint::{
 };
 use iroh::{Endpoint, EndpointAddr, EndpointId, RelayUrl, TransportAddr, Watcher};
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 
 use crate::access::hello::{Credential, Hello, Identity, say_hello};
 use crate::access::members::Members;
@@ -155,7 +154,6 @@ impl Dialer {
         if self.overrides_relays
             && earlier_attempts == 1
             && let Some(relay) = relay_of(&peer)
-            && accepts_connections(&relay).await
         {
             address = address.with_relay_url(relay);
         }
@@ -308,15 +306,6 @@ impl Dialer {
 /// Returns the relay that a peer names.
 pub(crate) fn relay_of(peer: &PeerAddress) -> Option<RelayUrl> {
     parse_relay_url(&peer.relay()?).ok()
-}
-
-/// Checks a relay before iroh learns of it: packets for an unreachable relay fill a queue, and then
-/// hold up those for all other relays.
-async fn accepts_connections(relay: &RelayUrl) -> bool {
-    let Some((host, port)) = relay.host_str().zip(relay.port_or_known_default()) else {
-        return false;
-    };
-    TcpStream::connect(format!("{host}:{port}")).await.is_ok()
 }
 
 fn is_timeout(error: &ConnectError) -> bool {

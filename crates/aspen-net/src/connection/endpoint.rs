@@ -297,10 +297,11 @@ impl Side {
     }
 }
 
-/// The windows of streams stay at their defaults: a stream window of 4 MB or more kills a
-/// connection under bulk.
+/// The windows of streams stay at their default of 1.25 MB. noq-proto closes a connection if a
+/// stream's buffer has more than 1,024 separate pieces, which lost packets could cause in a larger
+/// window.
 ///
-/// Peers are not asked to acknowledge less often, which would spare little: noq-proto 1.4 writes
+/// Peers are not asked to acknowledge less often, which would spare little: noq-proto 1.7 writes
 /// that frame without checking that the packet has room for it. Occasionally it has none when a
 /// connection begins; the panic poisons the endpoint's lock, on which a destructor panics, and the
 /// process aborts.
