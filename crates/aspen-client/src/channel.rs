@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{ClientRequest, ClientResponse, GroupId, ReadReply, ReadRequest};
 #[cfg(not(madsim))]
 use aspen_net::ClientNet;
@@ -28,19 +27,6 @@ pub trait Channel: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError>;
 
-    /// Like [`Channel::call`], but for an encoded request from [`aspen_core::request`].
-    ///
-    /// # Errors
-    /// See [`CallError`].
-    async fn request(
-        &self,
-        _peer: &PeerAddress,
-        _request: EncodedRequest,
-        _timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        Ok(Err(RequestError::not_carried("Channel::request")))
-    }
-
     /// Serves a read immediately, if a node in this process can. If this returns `None`, the read
     /// is sent as usual.
     fn read_now(&self, _group: GroupId, _request: &ReadRequest) -> Option<ReadReply> {
@@ -61,15 +47,6 @@ impl Channel for ClientNet {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
         ClientNet::call(self, peer, request, timeout).await
-    }
-
-    async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        ClientNet::request(self, peer, request, timeout).await
     }
 
     async fn close(&self) {

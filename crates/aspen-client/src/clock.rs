@@ -109,7 +109,7 @@ impl Shared {
     /// Returns how far a peer's clock is ahead, or zero if the difference is tolerable.
     async fn offset_ms(&self, peer: &PeerAddress) -> Option<i64> {
         let (request, sent_ms) = (EncodedRequest::new(&GetTime).ok()?, runtime::unix_time_ms());
-        let response = self.channel.request(peer, request, ANSWER_TIMEOUT).await.ok()?;
+        let response = self.channel.call(peer, request.into(), ANSWER_TIMEOUT).await.ok()?;
         let peer_ms = decode_response::<GetTime>(response).ok()?;
         let nearest_ms = peer_ms.max(sent_ms).min(runtime::unix_time_ms());
         let offset_ms = peer_ms.checked_signed_diff(nearest_ms)?;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{ClientRequest, ClientResponse, runtime};
 use aspen_net::{CallError, ClientNet, PeerAddress, Ticket};
 use async_trait::async_trait;
@@ -42,11 +41,11 @@ impl RenewingChannel {
     }
 
     /// Turns a denial into an error that the client retries, if there is a newer ticket.
-    async fn check<T>(
+    async fn check(
         &self,
         used: &Arc<ClientNet>,
-        result: Result<T, CallError>,
-    ) -> Result<T, CallError> {
+        result: Result<ClientResponse, CallError>,
+    ) -> Result<ClientResponse, CallError> {
         if matches!(result, Err(CallError::Denied(_))) && self.renew(used).await.is_some() {
             return Err(CallError::Lost("the ticket was replaced".to_owned()));
         }
@@ -82,16 +81,6 @@ impl Channel for RenewingChannel {
     ) -> Result<ClientResponse, CallError> {
         let net = self.net().await;
         self.check(&net, net.call(peer, request, timeout).await).await
-    }
-
-    async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        let net = self.net().await;
-        self.check(&net, net.request(peer, request, timeout).await).await
     }
 
     async fn close(&self) {

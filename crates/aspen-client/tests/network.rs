@@ -55,6 +55,9 @@ impl Server {
             ClientRequest::Validate { .. } => {
                 ClientResponse::Validate(Err(ReadError::Unavailable("no checks here".to_owned())))
             }
+            ClientRequest::Encoded(_) => {
+                ClientResponse::Encoded(Err(aspen_core::request::RequestError::unsupported()))
+            }
             ClientRequest::Parts { .. } => {
                 ClientResponse::Parts(Err(ReadError::Unavailable("no parts here".to_owned())))
             }

@@ -1,7 +1,6 @@
-//! The open set of client requests.
+//! The requests that are declared in a table.
 //!
-//! Every request that is not a [`crate::ClientRequest`] is a type that implements [`Request`] and
-//! travels as an [`EncodedRequest`].
+//! Each is a type that implements [`Request`], and travels as [`ClientRequest::Encoded`].
 //!
 //! Clients resend a request whose response was lost, so every request must be safe to repeat. Once
 //! released, the encodings of a request and its response are fixed; a change takes a new id.
@@ -25,6 +24,7 @@ pub mod upgrade;
 pub mod watch;
 
 mod error;
+mod table;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -32,8 +32,7 @@ use serde::{Deserialize, Serialize};
 
 pub use error::RequestError;
 
-use crate::capability::Capability;
-use crate::{GroupId, Rights, codec};
+use crate::{ClientRequest, ClientResponse, GroupId, Rights, codec};
 
 /// A request, with everything that clients, transports and nodes need to know about it.
 pub trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
@@ -59,8 +58,6 @@ pub struct RequestSpec {
     pub rights: Rights,
     /// Which other requests may share its batch.
     pub batch: BatchClass,
-    /// The capability that the cluster must have enabled.
-    pub capability: Option<Capability>,
 }
 
 /// The number of a type of request. Numbers are never reused.
@@ -138,12 +135,18 @@ impl EncodedRequest {
     }
 }
 
+impl From<EncodedRequest> for ClientRequest {
+    fn from(request: EncodedRequest) -> Self {
+        Self::Encoded(request)
+    }
+}
+
 /// Decodes the response to a request of type `R`.
 ///
 /// # Errors
 /// The error that the node sent, or a bug if its response is malformed.
-pub fn decode_response<R: Request>(response: EncodedResponse) -> Result<R::Response, RequestError> {
-    codec::decode(&response?).map_err(|error| {
+pub fn decode_response<R: Request>(response: ClientResponse) -> Result<R::Response, RequestError> {
+    codec::decode(&response.into_encoded()?).map_err(|error| {
         let message = format!("malformed response to `{}`: {error}", R::SPEC.label);
         RequestError::new(crate::ErrorKind::Bug, message).maybe_applied()
     })

@@ -127,14 +127,14 @@ pub(crate) enum ClientService {
     /// One request that is part of a trace, answered as a batch of one.
     #[rpc(tx = mpsc::Sender<Vec<ClientResponse>>)]
     Traced(TracedCall),
-    /// Independent requests of the open set, answered like a batch.
+    /// The contents of [`ClientRequest::Encoded`] requests, answered like a batch.
     #[rpc(tx = mpsc::Sender<Vec<EncodedResponse>>)]
     Encoded(EncodedCall),
     /// Requests to several groups. Each response has the position of its request, and does not wait
     /// for other groups.
     #[rpc(tx = mpsc::Sender<Vec<Numbered<ClientResponse>>>)]
     Mixed(MixedCall),
-    /// The same for the open set.
+    /// The same for encoded requests.
     #[rpc(tx = mpsc::Sender<Vec<Numbered<EncodedResponse>>>)]
     MixedEncoded(MixedEncodedCall),
 }
@@ -147,7 +147,7 @@ pub(crate) struct MixedEncodedCall(
     #[serde(with = "requests_bound")] pub(crate) Vec<EncodedRequest>,
 );
 
-/// Requests of the open set, with the context of the trace that they are part of.
+/// Encoded requests, with the context of the trace that they are part of.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct EncodedCall(
     pub(crate) Option<TraceContext>,

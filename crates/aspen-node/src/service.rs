@@ -13,13 +13,15 @@ mod tests;
 use std::sync::{Arc, OnceLock, Weak};
 
 use aspen_core::access::TicketHandler;
-use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
+use aspen_core::request::RequestError;
 use aspen_core::{
-    Caller, ClientRequest, ClientResponse, EndpointKey, GroupId, JoinOptions, JoinReply,
-    JoinRequest, ReadReply, ReadRequest, RequestHandler, TicketId, runtime,
+    Caller, ClientRequest, ClientResponse, EndpointKey, GroupId, JoinReply, JoinRequest, ReadReply,
+    ReadRequest, RequestHandler, TicketId, runtime,
 };
 use async_trait::async_trait;
+use futures_util::future::join_all;
 
+use self::access::named_ticket::NamedTicket;
 use self::access::protected_groups::GuardedRequests;
 use self::cross_shard::all_shards_sql::AllShardsSql;
 pub(crate) use self::data::not_here;
@@ -82,14 +84,15 @@ impl Service {
         }
     }
 
-    /// Handles a batch. `who` names the caller in the audit log.
+    /// Handles a batch. A named `ticket` has confined its requests, except the encoded ones.
     async fn handle_as(
         &self,
-        who: &str,
+        ticket: Option<&NamedTicket>,
         caller: Caller,
         requests: Vec<ClientRequest>,
     ) -> Vec<ClientResponse> {
         self.wait_until_checked().await;
+        let who = ticket.map_or(UNNAMED, |ticket| &ticket.who);
         let mut guarded = GuardedRequests::among(caller, &requests);
         if let [ClientRequest::Read { group, request }] = &requests[..]
             && guarded.is_empty()
@@ -101,11 +104,17 @@ impl Service {
         let served = Served::among(&requests);
         let timer = self.slow_log.time(&requests);
         let mut batch = data::Batch::default();
-        let mut others = Vec::new();
+        let (mut others, mut encoded) = (Vec::new(), Vec::new());
         let mut refused = guarded.refuse(&self.core, who).await;
         let mut checks = data::checks::BatchChecks::new(&self.core, caller);
         let sender = || (!self.core.directory.is_node(caller.endpoint)).then(|| who.to_owned());
         for (position, request) in requests.into_iter().enumerate() {
+            // Its checks need its content, so they are part of its dispatch.
+            if let ClientRequest::Encoded(request) = request {
+                let response = requests::dispatch(self, ticket, caller, request);
+                encoded.push(async move { (position, response.await) });
+                continue;
+            }
             let permitted = match refused.remove(&position) {
                 Some(refusal) => Err(refusal),
                 None => access::rights::check(&self.core.audit, sender, caller.rights, request),
@@ -123,17 +132,11 @@ impl Service {
                     cross_shard::renewed_locks::defer_abort(&self.core, caller, &mut command);
                     batch.propose(position, group, session, command, &self.core);
                 }
-                ClientRequest::Scan { .. }
-                | ClientRequest::Control(_)
-                | ClientRequest::Watch { .. }
-                | ClientRequest::Lease { .. }
-                | ClientRequest::Sql { .. }
-                | ClientRequest::SqlAllShards { .. }
-                | ClientRequest::Validate { .. }
-                | ClientRequest::Parts { .. } => {
-                    others.push((position, request));
-                }
+                other => others.push((position, other)),
             }
+        }
+        for (position, response) in join_all(encoded).await {
+            batch.answer(position, ClientResponse::Encoded(response));
         }
         let keep_alives = data::keep_alives::KeepAlives::among(&others);
         let mut responses = tokio::select! {
@@ -165,25 +168,17 @@ pub(crate) fn read_now(core: &Core, id: GroupId, request: &ReadRequest) -> Optio
 #[async_trait]
 impl RequestHandler for Service {
     async fn handle(&self, caller: Caller, requests: Vec<ClientRequest>) -> Vec<ClientResponse> {
-        self.handle_as(UNNAMED, caller, requests).await
+        self.handle_as(None, caller, requests).await
     }
 
     async fn join(&self, request: JoinRequest) -> JoinReply {
-        self.join_with(request, JoinOptions::current()).await
-    }
-
-    async fn join_with(&self, request: JoinRequest, options: JoinOptions) -> JoinReply {
-        cluster::join::admit(&self.core, request, &options).await
-    }
-
-    async fn handle_encoded(&self, caller: Caller, request: EncodedRequest) -> EncodedResponse {
-        requests::dispatch(self, None, caller, request).await
+        cluster::join::admit(&self.core, request).await
     }
 
     async fn for_ticket(
         self: Arc<Self>,
         id: TicketId,
     ) -> Result<Arc<dyn TicketHandler>, RequestError> {
-        Ok(Arc::new(access::named_ticket::NamedTicket::admit(self, id).await?))
+        Ok(Arc::new(NamedTicket::admit(self, id).await?))
     }
 }

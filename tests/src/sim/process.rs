@@ -210,6 +210,14 @@ impl GroupSource for Source {
         let _ = self.log.forget(group).await;
     }
 
+    fn entry_bytes_max(&self) -> Option<usize> {
+        None
+    }
+
+    fn leases_max(&self) -> Option<usize> {
+        None
+    }
+
     fn damage(&self, group: GroupId) -> Option<String> {
         self.damaged.lock().get(&group).cloned()
     }

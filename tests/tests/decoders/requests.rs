@@ -126,7 +126,10 @@ fn responses_of_nodes() {
 #[test]
 fn what_joining_processes_ask_and_are_told() {
     let cluster = ClusterId::new([4; 16]);
-    check(5, &[JoinRequest { node: record(), cluster: Some(cluster) }]);
+    check(
+        5,
+        &[JoinRequest { node: record(), cluster: Some(cluster), options: Default::default() }],
+    );
     check(
         6,
         &[

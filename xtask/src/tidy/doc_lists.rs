@@ -4,7 +4,7 @@
 use super::Finding;
 use super::tree::Tree;
 
-const REQUESTS: &str = "crates/aspen-core/src/request/";
+const REQUESTS: &str = "crates/aspen-core/src/request/table.rs";
 const FORMAT: &str = "docs/format.md";
 const MONITORING: &str = "docs/monitoring.md";
 const DECISIONS: &str = "docs/decisions.md";
@@ -16,14 +16,9 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             findings.push(Finding::error(page, format!("does not list {what}: add {text:?}")));
         }
     };
-    let sources = tree.iter().filter(|(path, _)| path.starts_with(REQUESTS));
-    for (_, source) in sources.filter(|(path, _)| !path.contains("/tests")) {
-        for id in values(source, "id: RequestId(", ')') {
-            require(FORMAT, format!("\n| {id} |"), "a request");
-        }
-        for label in values(source, "label: \"", '"') {
-            require(MONITORING, format!("`{label}`"), "a kind of request");
-        }
+    for (id, label) in tree.text(REQUESTS).unwrap_or_default().lines().filter_map(request_in) {
+        require(FORMAT, format!("\n| {id} |"), "a request");
+        require(MONITORING, format!("`{label}`"), "a kind of request");
     }
     let decisions = tree.text(DECISIONS).unwrap_or_default();
     for title in decisions.lines().filter_map(|line| line.strip_prefix("### ")) {
@@ -36,15 +31,16 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
 fn list_in<'a>(tree: &'a Tree, page: &str) -> Option<&'a str> {
     let text = tree.text(page)?;
     if page == FORMAT {
-        text.split_once("### Open requests")?.1.split("\n#").next()
+        text.split_once("### Encoded requests")?.1.split("\n#").next()
     } else {
         Some(text)
     }
 }
 
-/// Returns what stands between each `start` and the next `end`.
-fn values<'a>(source: &'a str, start: &'a str, end: char) -> impl Iterator<Item = &'a str> {
-    source.split(start).skip(1).filter_map(move |rest| Some(rest.split_once(end)?.0))
+/// Returns the id and the label, if the line starts a row of the table of requests.
+fn request_in(line: &str) -> Option<(u16, &str)> {
+    let (id, rest) = line.trim_start().split_once(" \"")?;
+    Some((id.parse().ok()?, rest.split_once('"')?.0))
 }
 
 fn anchor(title: &str) -> String {
@@ -59,7 +55,7 @@ mod tests {
     fn pages_at_fault(format: &str, monitoring: &str, index: &str) -> Vec<String> {
         let decisions = format!("{index}\n### QUIC's `ACK`s\n");
         let tree = Tree::of([
-            ("crates/aspen-core/src/request/time.rs", "id: RequestId(7), label: \"get_time\","),
+            (REQUESTS, "    7 \"get_time\" Read Local any: GetTime => u64;"),
             (FORMAT, format),
             (MONITORING, monitoring),
             (DECISIONS, &decisions),
@@ -70,11 +66,11 @@ mod tests {
     #[test]
     fn each_list_must_be_complete() {
         assert!(
-            pages_at_fault("### Open requests\n| 7 | time", "`get_time`", "[a](#quics-acks)")
+            pages_at_fault("### Encoded requests\n| 7 | time", "`get_time`", "[a](#quics-acks)")
                 .is_empty()
         );
         let incomplete =
-            pages_at_fault("\n| 7 | other\n### Open requests\n| 17 | time", "`get_times`", "");
+            pages_at_fault("\n| 7 | other\n### Encoded requests\n| 17 | time", "`get_times`", "");
         assert_eq!(incomplete, [FORMAT, MONITORING, DECISIONS]);
     }
 }

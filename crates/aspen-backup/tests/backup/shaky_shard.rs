@@ -8,12 +8,12 @@ use std::time::Duration;
 use aspen_backup::StoreShards;
 use aspen_core::access::KeySet;
 use aspen_core::request::commit::TransactionEnd;
-use aspen_core::{TransactionId, 
+use aspen_core::{
     CommitReply, CommitStep, KeyRange, KeyValueStore, LeaseGrant, LeaseId, LeaseRevocation,
     LeaseStatus, Leases, LoadStep, MemoryStore, Participant, PartsReply, PartsRequest, Pins,
     ReadConflict, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, ShardId,
-    TransactionOutcome, Validation, Watch, WatchError, WatchRequest, WatchStream, WriteCommand,
-    WriteError, WriteFailure, runtime,
+    TransactionId, TransactionOutcome, Validation, Watch, WatchError, WatchRequest, WatchStream,
+    WriteCommand, WriteError, WriteFailure, runtime,
 };
 use aspen_sharding::{Router, ShardedStore};
 use async_trait::async_trait;

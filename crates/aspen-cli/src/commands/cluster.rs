@@ -5,8 +5,6 @@ pub(crate) mod upgrade;
 pub(crate) mod verify;
 pub(crate) mod view;
 
-use std::collections::BTreeSet;
-
 use aspen_client::Client;
 use aspen_core::request::replication::SetVoting;
 use aspen_core::{

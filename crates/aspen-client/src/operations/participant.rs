@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use aspen_core::access::KeySet;
+use aspen_core::request::Request;
 use aspen_core::request::commit::{EndTransactions, RenewLocks, TransactionEnd, ValidateNow};
 use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
-use aspen_core::request::{Request, };
 use aspen_core::{
-    ClientRequest, ClientResponse, Command, CommitReply, CommitStep, KeyRange, LoadStep, Participant, PartsReply, PartsRequest, Pins, ReadConflict,
-    ReadError, Reply, Revision, ShardId, TransactionId, Validation, WriteError,
-    WriteFailure, runtime,
+    ClientRequest, ClientResponse, Command, CommitReply, CommitStep, KeyRange, LoadStep,
+    Participant, PartsReply, PartsRequest, Pins, ReadConflict, ReadError, Reply, Revision, ShardId,
+    TransactionId, Validation, WriteError, WriteFailure, runtime,
 };
 use async_trait::async_trait;
 
@@ -115,4 +115,3 @@ impl Participant for ShardClient {
         }
     }
 }
-

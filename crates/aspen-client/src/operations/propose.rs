@@ -43,16 +43,11 @@ pub(crate) enum AnyCommand {
     Etcd(EtcdCommand),
 }
 
-enum AnyRequest {
-    Native(ClientRequest),
-    Etcd(EncodedRequest),
-}
-
 /// One command with its retries. Every attempt repeats the same stamp.
 pub(crate) struct ProposeCall<'a> {
     shard: &'a ShardClient,
     attempts: Attempts<'a>,
-    request: AnyRequest,
+    request: ClientRequest,
     bytes: usize,
     /// Whether it is a step of a large load. Even a small step then waits behind the others.
     is_bulk_load: bool,
@@ -75,7 +70,7 @@ impl<'a> ProposeCall<'a> {
         let is_bulk_load = matches!(command, Command::Load(_))
             && shared.loaded_bytes.fetch_add(bytes as u64, Relaxed) + bytes as u64
                 >= BULK_LOAD_BYTES;
-        let request = AnyRequest::Native(ClientRequest::Propose { group, session, command });
+        let request = ClientRequest::Propose { group, session, command };
         Self { shard, attempts, request, bytes, is_bulk_load, sent_before: false }
     }
 
@@ -88,7 +83,7 @@ impl<'a> ProposeCall<'a> {
         let request =
             EncodedRequest::new(&ProposeEtcd { session, command }).map_err(write_error)?;
         let attempts = Attempts::new(&shard.shared, shard.group(), Affinity::Leader, deadline);
-        let (bytes, request) = (request.len_bytes(), AnyRequest::Etcd(request));
+        let (bytes, request) = (request.len_bytes(), request.into());
         Ok(Self { shard, attempts, request, bytes, is_bulk_load: false, sent_before: false })
     }
 
@@ -101,13 +96,12 @@ impl<'a> ProposeCall<'a> {
         } else {
             self.attempts.timeout_at(peer, self.bytes)
         };
-        match &self.request {
-            AnyRequest::Native(request) => channel.call(peer, request.clone(), timeout).await,
-            AnyRequest::Etcd(request) => {
-                let response = channel.request(peer, request.clone(), timeout).await?;
+        match channel.call(peer, self.request.clone(), timeout).await? {
+            response @ ClientResponse::Encoded(_) => {
                 let reply = decode_response::<ProposeEtcd>(response).map_err(write_error);
                 Ok(ClientResponse::Propose(reply.flatten()))
             }
+            response => Ok(response),
         }
     }
 
@@ -120,7 +114,7 @@ impl<'a> ProposeCall<'a> {
             }
             if let Err(reason) = self.shard.check_retry(&self.shard.group.write_breaker, began)
                 && !self.sent_before
-                && let AnyRequest::Native(ClientRequest::Propose { command, .. }) = &self.request
+                && let ClientRequest::Propose { command, .. } = &self.request
                 && !is_clean_up(command)
             {
                 return Err(self.fail(WriteFailure::Unavailable(reason)));

@@ -1,4 +1,4 @@
-//! Requests of the open set: routing and retries.
+//! The requests of [`aspen_core::request`]: routing and retries.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use aspen_core::request::{
     BatchClass, EncodedRequest, EncodedResponse, Request, RequestError, decode_response,
 };
 use aspen_core::runtime::boxed;
-use aspen_core::{InvalidRequest, ReadError, ErrorKind, GroupId, Rights};
+use aspen_core::{ClientResponse, ErrorKind, GroupId, InvalidRequest, ReadError, Rights};
 use aspen_net::{CallError, PeerAddress};
 
 use crate::Client;
@@ -66,7 +66,7 @@ impl Shared {
         let mut retries = Retries { attempts, unsupported: None, may_have_happened: false };
         let response = self.send_encoded(&mut retries, encoded, patience).await;
         let is_uncertain = retries.may_have_happened && R::SPEC.rights > Rights::Read;
-        decode_response::<R>(response)
+        decode_response::<R>(ClientResponse::Encoded(response))
             .map_err(|error| if is_uncertain { error.maybe_applied() } else { error })
     }
 
@@ -92,8 +92,8 @@ impl Shared {
         while let Some(peer) = retries.attempts.next().await {
             let timeout = retries.attempts.timeout(request.len_bytes()) * timeouts * patience;
             let timeout = timeout.min(retries.attempts.remaining());
-            let call = self.channel.request(&peer, request.clone(), timeout);
-            match retries.attempts.progress().scope(call).await {
+            let call = self.channel.call(&peer, request.clone().into(), timeout);
+            match retries.attempts.progress().scope(call).await.map(ClientResponse::into_encoded) {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => retries.refused(&peer, error)?,
                 Err(error) => retries.call_failed(&peer, &error)?,

@@ -173,7 +173,7 @@ impl ShardClient {
         while let Some(peer) = attempts.next().await {
             // A former leader may have used up most of the deadline, and its successor needs a
             // whole poll. A shorter timeout would make it look dead.
-            let sent = self.shared.channel.request(&peer, encoded.clone(), HINT_TIMEOUT);
+            let sent = self.shared.channel.call(&peer, encoded.clone().into(), HINT_TIMEOUT);
             let error = match sent.await.map(decode_response::<R>) {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => error,

@@ -82,7 +82,7 @@ impl ShardClient {
         let (group, routes, began) = (self.group(), &self.shared.routes, runtime::now());
         let other = routes.pick(group, Affinity::Any, &BTreeSet::from([except]))?;
         let request = EncodedRequest::new(&GetLeader { group }).ok()?;
-        let response = self.shared.channel.request(&other, request, ASK_TIMEOUT).await;
+        let response = self.shared.channel.call(&other, request.into(), ASK_TIMEOUT).await;
         let response = response.inspect_err(|_| routes.slow(other.endpoint)).ok()?;
         let (term, node) = decode_response::<GetLeader>(response).ok()??;
         let mut named = self.group.succession.named.lock();

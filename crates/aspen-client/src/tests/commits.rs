@@ -49,4 +49,3 @@ async fn a_silent_queue_is_skipped_until_it_answers_a_probe() {
     runtime::sleep(Duration::from_millis(10)).await;
     assert!(shard.is_responsive());
 }
-

@@ -65,13 +65,13 @@ pub(super) struct Script {
     pub(super) status_takes: Option<Duration>,
     /// Nodes that take a second for a read.
     pub(super) slow: BTreeSet<u8>,
-    /// If set, requests of the open set take this long and get an empty response.
+    /// If set, encoded requests take this long and get an empty response.
     pub(super) request_takes: Option<Duration>,
-    /// The next responses to requests of the open set, last first, and how long each takes.
+    /// The next responses to encoded requests, last first, and how long each takes.
     pub(super) responses: Vec<(Duration, EncodedResponse)>,
     /// How far each node's clock is ahead, in milliseconds.
     pub(super) ahead_ms: BTreeMap<u8, u64>,
-    /// Every call: the node and the request.
+    /// Every call that is not encoded: the node and the request.
     pub(super) calls: Vec<(u8, ClientRequest)>,
     pub(super) in_flight_now: usize,
     pub(super) in_flight_max: usize,
@@ -203,6 +203,9 @@ impl Channel for FakeCluster {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
+        if let ClientRequest::Encoded(request) = request {
+            return self.answer_encoded(peer, request, timeout).await.map(ClientResponse::Encoded);
+        }
         let node = peer.endpoint.as_bytes()[0];
         self.script.lock().calls.push((node, request.clone()));
         self.arrived.notify_one();
@@ -239,8 +242,10 @@ impl Channel for FakeCluster {
         }
         Ok(self.script.lock().answer(node, request))
     }
+}
 
-    async fn request(
+impl FakeCluster {
+    async fn answer_encoded(
         &self,
         peer: &PeerAddress,
         request: EncodedRequest,
@@ -264,7 +269,7 @@ impl Channel for FakeCluster {
             aspen_core::runtime::sleep(takes).await;
             return Ok(Ok(Default::default()));
         }
-        Ok(Err(RequestError::not_carried("Channel::request")))
+        Ok(Err(RequestError::invalid("no response is scripted")))
     }
 }
 
@@ -479,7 +484,7 @@ impl Script {
             ClientRequest::SqlAllShards { .. } => ClientResponse::Sql(Ok(self.sql_reply())),
             ClientRequest::Validate { .. } => ClientResponse::Validate(Ok(Validation::Unchanged)),
             ClientRequest::Parts { .. } => panic!("no transactions over several shards here"),
-            ClientRequest::Propose { .. } => panic!("proposals go elsewhere"),
+            ClientRequest::Propose { .. } | ClientRequest::Encoded(_) => panic!("answered above"),
         }
     }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::progress::Progress;
-use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     ClientRequest, ClientResponse, KeyRange, KeyValueStore, NodeId, ScanRequest, Term, codec,
     runtime,
@@ -29,6 +28,10 @@ impl Channel for SlowFollower {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
+        if matches!(request, ClientRequest::Encoded(_)) {
+            let leader = codec::encode(&Some((Term::new(2), NodeId::new(2)))).unwrap();
+            return Ok(ClientResponse::Encoded(Ok(leader)));
+        }
         if matches!(request, ClientRequest::Scan { .. }) && peer.endpoint == endpoint(1) {
             self.cluster.script.lock().leader = Some(2);
             for step in 0..50 {
@@ -39,16 +42,6 @@ impl Channel for SlowFollower {
             }
         }
         self.cluster.call(peer, request, timeout).await
-    }
-
-    async fn request(
-        &self,
-        _: &PeerAddress,
-        _: EncodedRequest,
-        _: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        let leader = codec::encode(&Some((Term::new(2), NodeId::new(2)))).unwrap();
-        Ok(Ok(leader.into_iter().collect()))
     }
 }
 

@@ -200,7 +200,8 @@ impl<'a> WatchSession<'a> {
         let request = QueuePolls { group: self.group.id, session: self.session };
         async move {
             let (request, began) = (EncodedRequest::new(&request).ok()?, runtime::now());
-            let response = shared.channel.request(peer, request, shared.options.attempt_timeout());
+            let response =
+                shared.channel.call(peer, request.into(), shared.options.attempt_timeout());
             decode_response::<QueuePolls>(response.await.ok()?)
                 .ok()?
                 .then(|| runtime::elapsed(began))

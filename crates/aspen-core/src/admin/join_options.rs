@@ -1,4 +1,4 @@
-//! The part of a request to join that is not in [`JoinRequest`](crate::JoinRequest).
+//! The options of a [`JoinRequest`](crate::JoinRequest).
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ const EMPTY_LOG: u32 = 1;
 /// The node may take over from a lost node that had its id.
 const REPLACE_LOST: u32 = 2;
 
-/// What a joining node supports and asks for. The default describes a node older than 0.1.2.
+/// What a joining node supports and asks for. The default supports nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinOptions {
     supported: Capabilities,

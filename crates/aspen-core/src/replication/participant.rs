@@ -6,9 +6,9 @@ use async_trait::async_trait;
 
 use crate::access::KeySet;
 use crate::{
-    CommitReply, CommitStep, Key, KeyRange, KeyValue, KeyValueStore, LoadStep,
-    PartsReply, PartsRequest, Pins, ReadConflict, ReadError, Rejection, Revision, ScanPage,
-    ScanRequest, ShardId, Transaction, TransactionId, WriteError, WriteFailure,
+    CommitReply, CommitStep, Key, KeyRange, KeyValue, KeyValueStore, LoadStep, PartsReply,
+    PartsRequest, Pins, ReadConflict, ReadError, Rejection, Revision, ScanPage, ScanRequest,
+    ShardId, Transaction, TransactionId, WriteError, WriteFailure,
 };
 use serde::{Deserialize, Serialize};
 

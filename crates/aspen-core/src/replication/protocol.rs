@@ -22,8 +22,6 @@ bounded_by!(reads_bound, TRANSACTION_OPERATIONS_MAX);
 bounded_by!(eras_bound, SHARD_ERAS_MAX);
 
 /// One request of a client. Requests of one batch are independent of each other.
-///
-/// Further requests are in [`crate::request`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientRequest {
     /// Reads keys.
@@ -95,10 +93,15 @@ pub enum ClientRequest {
         /// The query.
         request: SqlRequest,
     },
+    /// One of the requests in [`crate::request`]. Transports send its content in messages of its
+    /// own, so the variant has no encoding and must stay last.
+    #[serde(skip)]
+    Encoded(EncodedRequest),
 }
 
 impl ClientRequest {
-    /// Returns the group that serves the request, unless it concerns the whole cluster.
+    /// Returns the group that serves the request, unless it concerns the whole cluster. That of an
+    /// encoded request is known only once it is decoded.
     pub fn group(&self) -> Option<GroupId> {
         match self {
             Self::Read { group, .. }
@@ -109,7 +112,7 @@ impl ClientRequest {
             | Self::Sql { group, .. }
             | Self::Validate { group, .. }
             | Self::Parts { group, .. } => Some(*group),
-            Self::Control(_) | Self::SqlAllShards { .. } => None,
+            Self::Control(_) | Self::SqlAllShards { .. } | Self::Encoded(_) => None,
         }
     }
 
@@ -130,6 +133,7 @@ impl ClientRequest {
             Self::Sql { .. } | Self::SqlAllShards { .. } => ClientResponse::Sql(Err(read.into())),
             Self::Validate { .. } => ClientResponse::Validate(Err(read)),
             Self::Parts { .. } => ClientResponse::Parts(Err(read)),
+            Self::Encoded(_) => ClientResponse::Encoded(Err(read.into())),
         }
     }
 }
@@ -155,6 +159,22 @@ pub enum ClientResponse {
     Validate(Result<Validation, ReadError>),
     /// Response to `Parts`.
     Parts(Result<PartsReply, ReadError>),
+    /// Response to `Encoded`. The variant has no encoding and must stay last.
+    #[serde(skip)]
+    Encoded(EncodedResponse),
+}
+
+impl ClientResponse {
+    /// Returns the content of the response to an encoded request.
+    ///
+    /// # Errors
+    /// The error in the response, or that the handler does not know encoded requests.
+    pub fn into_encoded(self) -> EncodedResponse {
+        let Self::Encoded(response) = self else {
+            return Err(RequestError::invalid("the node's handler does not serve this request"));
+        };
+        response
+    }
 }
 
 /// A request about the cluster itself.
@@ -295,6 +315,16 @@ pub struct JoinRequest {
     pub node: NodeRecord,
     /// The cluster that its data directory belongs to, if it has joined one before.
     pub cluster: Option<ClusterId>,
+    /// What it supports and asks for. Transports send it after the other fields.
+    #[serde(skip)]
+    pub options: JoinOptions,
+}
+
+impl JoinRequest {
+    /// Creates the request of a node of this version that only updates its record.
+    pub fn new(node: NodeRecord, cluster: Option<ClusterId>) -> Self {
+        Self { node, cluster, options: JoinOptions::current() }
+    }
 }
 
 /// The answer to a [`JoinRequest`].
@@ -324,23 +354,12 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// Handles a process that asks to become a node.
     async fn join(&self, request: JoinRequest) -> JoinReply;
 
-    /// Handles a joining process whose options the transport knows. Without them,
-    /// [`RequestHandler::join`] assumes that it runs the same version as this node.
-    async fn join_with(&self, request: JoinRequest, _options: JoinOptions) -> JoinReply {
-        self.join(request).await
-    }
-
-    /// Handles one request of the open set.
-    async fn handle_encoded(&self, _caller: Caller, _request: EncodedRequest) -> EncodedResponse {
-        Err(RequestError::not_carried("RequestHandler::handle_encoded"))
-    }
-
     /// Returns the handler for a caller that has proved a named ticket. The transport must pass all
     /// of that caller's requests to it, because only it enforces the ticket's scope.
     async fn for_ticket(
         self: Arc<Self>,
         _id: TicketId,
     ) -> Result<Arc<dyn TicketHandler>, RequestError> {
-        Err(RequestError::not_carried("RequestHandler::for_ticket"))
+        Err(RequestError::invalid("the node's handler does not serve named tickets"))
     }
 }

@@ -5,11 +5,9 @@ use std::num::NonZeroU64;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::access::LeaseOwner;
-use crate::capability::Capability;
 use crate::codec::bounded::bounded_by;
-use crate::{GroupId, NodeId, Rights, TicketId};
+use crate::{Rights, TicketId};
 
 /// How many prefixes a ticket may have.
 pub const TICKET_PREFIXES_MAX: usize = 64;
@@ -50,41 +48,11 @@ impl IssueTicket {
     }
 }
 
-impl Request for IssueTicket {
-    type Response = String;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(16),
-        label: "issue_ticket",
-        rights: Rights::Admin,
-        batch: BatchClass::Alone,
-        capability: Some(Capability::ACCESS_CONTROL),
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
-}
-
 /// Asks for the text of an active named ticket, with the current cookie and nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReissueTicket {
     /// The ticket's name.
     pub name: String,
-}
-
-impl Request for ReissueTicket {
-    type Response = String;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(17),
-        label: "reissue_ticket",
-        rights: Rights::Admin,
-        batch: BatchClass::Alone,
-        capability: Some(Capability::ACCESS_CONTROL),
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
 }
 
 /// Revokes a named ticket permanently.
@@ -94,39 +62,9 @@ pub struct RevokeTicket {
     pub name: String,
 }
 
-impl Request for RevokeTicket {
-    type Response = ();
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(18),
-        label: "revoke_ticket",
-        rights: Rights::Admin,
-        batch: BatchClass::Alone,
-        capability: Some(Capability::ACCESS_CONTROL),
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
-}
-
 /// Lists the named tickets, ordered by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListTickets;
-
-impl Request for ListTickets {
-    type Response = Vec<TicketRecord>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(19),
-        label: "list_tickets",
-        rights: Rights::Admin,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
-}
 
 /// What the registry stores about a named ticket. It contains no secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,21 +92,6 @@ impl TicketRecord {
 /// Asks every node that responds for its cookies, and for who uses the secondary one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetCookies;
-
-impl Request for GetCookies {
-    type Response = Vec<(NodeId, CookieReport)>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(20),
-        label: "cookies",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// The cookies of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

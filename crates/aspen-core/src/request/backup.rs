@@ -2,9 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::codec::bounded::bounded_by;
-use crate::{GroupId, KEEP_ALIVE_LEASES_MAX, LeaseId, NodeId, Revision, Rights, };
+use crate::{GroupId, KEEP_ALIVE_LEASES_MAX, LeaseId, NodeId, Revision};
 
 bounded_by!(leases_bound, KEEP_ALIVE_LEASES_MAX);
 
@@ -12,21 +11,6 @@ bounded_by!(leases_bound, KEEP_ALIVE_LEASES_MAX);
 /// without a reachable leader are left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetRestoringGroups;
-
-impl Request for GetRestoringGroups {
-    type Response = Vec<GroupId>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(8),
-        label: "restoring_groups",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// Asks for the TTLs of leases in milliseconds, also of those that have ended. It needs no leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,21 +24,6 @@ pub struct GetGrantedTtls {
     pub revision: Revision,
 }
 
-impl Request for GetGrantedTtls {
-    type Response = Vec<Option<u64>>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(9),
-        label: "granted_ttls",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
-}
-
 /// Asks a group's leader for [`crate::Leases::aged_ttls`], also while the shard is closed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetAgedTtls {
@@ -65,39 +34,9 @@ pub struct GetAgedTtls {
     pub leases: Vec<LeaseId>,
 }
 
-impl Request for GetAgedTtls {
-    type Response = Vec<Option<u64>>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(41),
-        label: "aged_ttls",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
-}
-
 /// Asks for the state of the cluster's backup job; `None` if no reachable node has a destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetBackupJob;
-
-impl Request for GetBackupJob {
-    type Response = Option<BackupJob>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(32),
-        label: "backup_job",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// The state of the cluster's backup job, as its node last reported it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,12 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::codec::bounded::bounded_by;
-use crate::{
-    CommitStep, GroupId, ReadConflict, Rights, TRANSACTION_OPERATIONS_MAX, TransactionId,
-    Validation,
-};
+use crate::{CommitStep, GroupId, ReadConflict, TRANSACTION_OPERATIONS_MAX, TransactionId};
 
 /// How many steps one [`EndTransactions`] has.
 pub const TRANSACTION_ENDS_MAX: usize = 1_000;
@@ -25,22 +21,6 @@ pub struct ValidateNow {
     pub reads: Vec<ReadConflict>,
 }
 
-impl Request for ValidateNow {
-    type Response = Option<Validation>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(45),
-        label: "validate_now",
-        rights: Rights::Read,
-        batch: BatchClass::Read,
-        // The handler checks it without asking other nodes, because the caller holds locks.
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
-}
-
 /// See [`crate::Participant::renew_locks`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewLocks {
@@ -48,21 +28,6 @@ pub struct RenewLocks {
     pub group: GroupId,
     /// The transaction, which need not have reached the shard yet.
     pub id: TransactionId,
-}
-
-impl Request for RenewLocks {
-    type Response = ();
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(48),
-        label: "renew_locks",
-        rights: Rights::Write,
-        batch: BatchClass::Local,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
 }
 
 /// One of the steps that follow a commit. Anyone may repeat them at any time.
@@ -83,7 +48,7 @@ impl From<TransactionEnd> for CommitStep {
     }
 }
 
-/// See [`crate::Participant::end_transactions`].
+/// See [`crate::Participant::end_transactions`]. The response is whether all steps were applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndTransactions {
     /// The shard's group.
@@ -91,21 +56,4 @@ pub struct EndTransactions {
     /// At most [`TRANSACTION_ENDS_MAX`] steps.
     #[serde(with = "ends_bound")]
     pub ends: Vec<TransactionEnd>,
-}
-
-impl Request for EndTransactions {
-    /// Whether all steps were applied.
-    type Response = bool;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(52),
-        label: "end_transactions",
-        rights: Rights::Write,
-        batch: BatchClass::Write,
-        // The steps are logged as the commands that every version knows.
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
 }

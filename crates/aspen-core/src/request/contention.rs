@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
-use crate::turn::{Claim, Grant};
-use crate::{GroupId, KeyRange, Rights, TransactionId};
+use crate::turn::Claim;
+use crate::{GroupId, KeyRange, TransactionId};
 
 /// How long a node lets [`TakeTurn`] wait, in milliseconds.
 pub const TURN_POLL_MS: u64 = 1_000;
@@ -20,21 +19,6 @@ pub struct TakeTurn {
     pub claim: Claim,
 }
 
-impl Request for TakeTurn {
-    type Response = Option<Grant>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(23),
-        label: "take_turn",
-        rights: Rights::Write,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
-}
-
 /// Holds back other writes to what a transaction reads; see [`crate::turn::Turns::protect`]. The
 /// response follows the writes that were already in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,21 +29,6 @@ pub struct ProtectReads {
     pub claim: Claim,
 }
 
-impl Request for ProtectReads {
-    type Response = ();
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(24),
-        label: "protect_reads",
-        rights: Rights::Write,
-        batch: BatchClass::Write,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
-}
-
 /// Ends one of the caller's claims: its turn or its place in the queue, and its protection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndClaim {
@@ -67,21 +36,6 @@ pub struct EndClaim {
     pub group: GroupId,
     /// The claim.
     pub id: TransactionId,
-}
-
-impl Request for EndClaim {
-    type Response = ();
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(25),
-        label: "end_claim",
-        rights: Rights::Write,
-        batch: BatchClass::Local,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
 }
 
 /// Lists the most contended keys of the cluster, the most contended first.
@@ -100,19 +54,4 @@ pub struct ContendedKey {
     pub conflicts: u64,
     /// The transactions that had to wait for their turn because of it.
     pub waits: u64,
-}
-
-impl Request for GetContendedKeys {
-    type Response = Vec<ContendedKey>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(26),
-        label: "get_contended_keys",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
 }

@@ -6,9 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::access::TicketRecord;
-use super::{BatchClass, Request, RequestId, RequestSpec};
-use crate::capability::Capability;
-use crate::{GroupId, Revision, Rights};
+use crate::Revision;
 
 /// A cluster's access control. It has password hashes, but no key that signs tickets or tokens.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,41 +47,11 @@ pub struct GetCredentialsRevision {
     pub is_stale: bool,
 }
 
-impl Request for GetCredentialsRevision {
-    type Response = Revision;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(29),
-        label: "credentials_revision",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
-
 /// Asks for the credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetCredentials {
     /// Only a node whose replica of the meta group has reached this revision answers.
     pub at_least: Revision,
-}
-
-impl Request for GetCredentials {
-    type Response = Credentials;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(30),
-        label: "get_credentials",
-        rights: Rights::Admin,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
 }
 
 /// Installs the credentials of a backup atomically.
@@ -95,19 +63,4 @@ impl Request for GetCredentials {
 pub struct RestoreCredentials {
     /// The backup's credentials.
     pub credentials: Credentials,
-}
-
-impl Request for RestoreCredentials {
-    type Response = ();
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(31),
-        label: "restore_credentials",
-        rights: Rights::Admin,
-        batch: BatchClass::Alone,
-        capability: Some(Capability::ACCESS_CONTROL),
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
 }

@@ -1,4 +1,4 @@
-//! The error of all requests of the open set.
+//! The error of every [`Request`](super::Request).
 
 use std::fmt;
 
@@ -49,11 +49,6 @@ impl RequestError {
     /// Creates the error for a request whose capability is not enabled yet.
     pub fn not_enabled(message: impl Into<String>) -> Self {
         Self { cause: Cause::NOT_ENABLED, ..Self::new(ErrorKind::Unavailable, message) }
-    }
-
-    /// Creates the error of a transport or handler that carries only [`crate::ClientRequest`]s.
-    pub fn not_carried(by: &str) -> Self {
-        Self::invalid(format!("`{by}` is not implemented, and this request needs it"))
     }
 
     /// Marks the request as one that may have taken effect.

@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
-use crate::capability::Capability;
-use crate::pacing::ClusterLatencies;
-use crate::{EndpointKey, GroupId, Rights};
+use crate::{EndpointKey, GroupId};
 
 /// Asks every node for its clients' latencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,39 +17,9 @@ pub enum GetLatencies {
     Forwarded(Option<EndpointKey>),
 }
 
-impl Request for GetLatencies {
-    type Response = ClusterLatencies;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(33),
-        label: "get_latencies",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
-
 /// Asks one node how much it stores, and how much more it can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetSpace;
-
-impl Request for GetSpace {
-    type Response = NodeSpace;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(34),
-        label: "get_space",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// A node's use of its disk, in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,39 +60,9 @@ pub struct SetGrowth {
     pub policy: Option<GrowthPolicy>,
 }
 
-impl Request for SetGrowth {
-    type Response = ();
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(35),
-        label: "set_growth",
-        rights: Rights::Admin,
-        batch: BatchClass::Write,
-        capability: Some(Capability::GROWTH),
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
-}
-
 /// Asks what automatic growth will do. The response is `None` while it is off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetGrowth;
-
-impl Request for GetGrowth {
-    type Response = Option<GrowthStatus>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(36),
-        label: "get_growth",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
-}
 
 /// The state of automatic growth.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
-use crate::{GroupId, NodeId, Rights, Term};
+use crate::GroupId;
 
 /// Asks any node for the leader that it hears from, and that leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,60 +11,15 @@ pub struct GetLeader {
     pub group: GroupId,
 }
 
-impl Request for GetLeader {
-    type Response = Option<(Term, NodeId)>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(27),
-        label: "get_leader",
-        rights: Rights::Read,
-        batch: BatchClass::Local,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
-
 /// Asks a node for its wall clock, in Unix milliseconds.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetTime;
 
-impl Request for GetTime {
-    type Response = u64;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(49),
-        label: "get_time",
-        rights: Rights::Read,
-        batch: BatchClass::Local,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
-
 /// Asks every node what is wrong with it. Nodes that do not respond are left out. No node
 /// waits for its disk to answer this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetAilments;
-
-impl Request for GetAilments {
-    type Response = Vec<(NodeId, Vec<Ailment>)>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(28),
-        label: "get_ailments",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// Something that is wrong with a running node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,9 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
-use crate::capability::Capability;
-use crate::{GroupId, LogIndex, NodeId, Rights};
+use crate::{GroupId, LogIndex, NodeId};
 
 /// Compares a digest of each of a group's replicas at one log index. A replica that differs from a
 /// majority of the voters is quarantined and rebuilt.
@@ -18,21 +16,6 @@ pub struct VerifyGroup {
     pub id: u64,
     /// How fast the replicas read.
     pub pace: Pace,
-}
-
-impl Request for VerifyGroup {
-    type Response = Option<Verification>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(10),
-        label: "verify_group",
-        rights: Rights::Admin,
-        batch: BatchClass::Alone,
-        capability: Some(Capability::INTEGRITY),
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
 }
 
 /// How fast replicas read their state for a digest.
@@ -102,41 +85,6 @@ impl Verdict {
 /// Asks every node about damage and checksums. Nodes that do not respond are left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetIntegrity;
-
-impl Request for GetIntegrity {
-    type Response = Vec<NodeIntegrity>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(11),
-        label: "integrity",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
-
-/// Asks one node which of its replicas are still to be migrated to sorted runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
-pub struct GetReplicasWithoutRuns;
-
-impl Request for GetReplicasWithoutRuns {
-    type Response = Vec<GroupId>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(50),
-        label: "replicas_without_runs",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// One node's response to [`GetIntegrity`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

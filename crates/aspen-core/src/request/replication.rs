@@ -2,9 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
-use crate::capability::Capability;
-use crate::{GroupId, NodeId, Rights};
+use crate::NodeId;
 
 /// Sets the number of replicas of every shard. The cluster adds or removes replicas in the
 /// background; [`GetReplication`] reports the progress.
@@ -14,21 +12,6 @@ use crate::{GroupId, NodeId, Rights};
 pub struct SetReplication {
     /// The new replication factor: 1, 3 or 5.
     pub factor: u8,
-}
-
-impl Request for SetReplication {
-    type Response = ();
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(5),
-        label: "set_replication",
-        rights: Rights::Admin,
-        batch: BatchClass::Write,
-        capability: Some(Capability::REPLICATION_CHANGE),
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
 }
 
 /// Makes a node a voter or a learner, in the background.
@@ -41,39 +24,9 @@ pub struct SetVoting {
     pub votes: bool,
 }
 
-impl Request for SetVoting {
-    type Response = ();
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(51),
-        label: "set_voting",
-        rights: Rights::Admin,
-        batch: BatchClass::Write,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
-}
-
 /// Asks for the replication factor, and for the number of shards that have reached it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetReplication;
-
-impl Request for GetReplication {
-    type Response = ReplicationStatus;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(6),
-        label: "replication_status",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
-}
 
 /// The replication factor, and the progress towards it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,9 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::access::TICKET_PREFIXES_MAX;
-use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::codec::bounded::bounded_by;
-use crate::{GroupId, KeyRange, Revision, Rights, ShardId, WriteError};
+use crate::{GroupId, KeyRange, ShardId};
 
 /// The maximum number of ranges in a [`TakeSnapshot`]: one for each prefix of a ticket.
 pub const SNAPSHOT_RANGES_MAX: usize = TICKET_PREFIXES_MAX;
@@ -27,36 +26,6 @@ pub struct TakeSnapshot {
     pub ranges: Vec<KeyRange>,
 }
 
-impl Request for TakeSnapshot {
-    type Response = Result<Vec<(ShardId, Revision)>, WriteError>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(39),
-        label: "take_snapshot",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
-}
-
 /// Asks for the ranges that the caller's ticket may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetReadableRanges;
-
-impl Request for GetReadableRanges {
-    type Response = Vec<KeyRange>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(40),
-        label: "readable_ranges",
-        rights: Rights::Read,
-        batch: BatchClass::Local,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}

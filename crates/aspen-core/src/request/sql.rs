@@ -3,11 +3,10 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::codec::bounded::bounded_by;
 use crate::{
-    EndpointKey, GroupId, InvalidRequest, Revision, Rights, SHARD_COUNT_MAX, SqlError,
-    SqlParameters, SqlReply, SqlRequest,
+    EndpointKey, GroupId, InvalidRequest, Revision, SHARD_COUNT_MAX, SqlParameters, SqlReply,
+    SqlRequest,
 };
 
 /// The most columns that a query adds to those that its tables list.
@@ -17,6 +16,9 @@ bounded_by!(added_bound, SQL_ADDED_COLUMNS_MAX);
 bounded_by!(revisions_bound, SHARD_COUNT_MAX as usize);
 
 /// A query with all its options.
+///
+/// The response `None` asks the client to send the [`SqlRequest`] alone. That is the response to a
+/// plain statement over the views of keys, which a shard can read directly from its file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SqlStatement {
     /// The query. Its limits apply to each page.
@@ -91,22 +93,5 @@ impl SqlStatement {
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         self.request.validate()?;
         self.parameters.validate()
-    }
-}
-
-impl Request for SqlStatement {
-    /// `None` asks the client to send the [`SqlRequest`] alone. That is the response to a plain
-    /// statement over the views of keys, which a shard can read directly from its file.
-    type Response = Result<Option<SqlPage>, SqlError>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(44),
-        label: "sql_statement",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
     }
 }

@@ -22,7 +22,7 @@ where
     assert_eq!((received.id(), &received.decode::<R>().unwrap()), (R::SPEC.id, request));
     let encoded = codec::encode(response).unwrap();
     assert_eq!(encoded, response_bytes);
-    assert_eq!(&decode_response::<R>(Ok(encoded)).unwrap(), response);
+    assert_eq!(&decode_response::<R>(ClientResponse::Encoded(Ok(encoded))).unwrap(), response);
 }
 
 #[test]
@@ -103,7 +103,6 @@ fn integrity_requests_are_pinned() {
     let quarantined = vec![Quarantine { group, reason: "r".to_owned(), blocked_by: None }];
     let status =
         NodeIntegrity { node, quarantined, without_checksums: vec![group], disputed: Vec::new() };
-    pin(&integrity::GetReplicasWithoutRuns, &[50, 0], &vec![GroupId::META], b"\x01\x00");
     pin(&GetIntegrity, &[11, 0], &vec![status], b"\x01\x02\x01\x01\x01r\x00\x01\x01\x00");
 }
 
@@ -140,6 +139,15 @@ fn a_write_error_keeps_its_leader_and_its_uncertainty() {
     let hint = NotLeader { group: GroupId::META, leader: Some(NodeId::new(2)), address: None };
     let error = RequestError::from(crate::WriteError::maybe_applied(hint.clone()));
     assert_eq!((error.not_leader(), error.may_have_happened()), (Some(&hint), true));
+}
+
+#[test]
+fn the_envelope_of_an_encoded_request_has_no_bytes_of_its_own() {
+    let request = ClientRequest::from(EncodedRequest::new(&GetBuildInfo).unwrap());
+    let error = codec::encode(&request).unwrap_err();
+    assert!(error.to_string().contains("cannot be serialized"), "{error}");
+    let error = codec::decode::<ClientRequest>(&[10, 1, 0]).unwrap_err();
+    assert!(error.to_string().contains("variant"), "{error}");
 }
 
 #[test]

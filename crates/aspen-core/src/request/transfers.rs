@@ -2,27 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
-use crate::{GroupId, NodeId, Rights};
+use crate::{GroupId, NodeId};
 
 /// Asks every node what it is copying. Nodes that do not respond are left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetTransfers;
-
-impl Request for GetTransfers {
-    type Response = Vec<NodeTransfers>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(38),
-        label: "get_transfers",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// What one node is copying.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

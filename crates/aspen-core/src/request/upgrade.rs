@@ -2,28 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
+use crate::NodeId;
 use crate::capability::Capabilities;
-use crate::{GroupId, NodeId, Rights};
 
 /// Asks one node for its version and capabilities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetBuildInfo;
-
-impl Request for GetBuildInfo {
-    type Response = BuildInfo;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(1),
-        label: "build_info",
-        rights: Rights::Read,
-        batch: BatchClass::Local,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// The binary that a node runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,21 +23,6 @@ pub struct BuildInfo {
 /// Asks for the progress of a rolling upgrade. It needs no quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetUpgradeStatus;
-
-impl Request for GetUpgradeStatus {
-    type Response = UpgradeStatus;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(2),
-        label: "upgrade_status",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// The progress of a rolling upgrade.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,31 +56,16 @@ pub struct MemberBuild {
     pub node: NodeId,
     /// Whether it responded.
     pub is_online: bool,
-    /// What it runs, or what it last recorded if it is offline. `None` for versions before 0.1.2.
+    /// What it runs, or what it last recorded if it is offline. `None` if that is unknown.
     pub build: Option<BuildInfo>,
 }
 
-/// Enables the pending capabilities. Nodes cannot be downgraded afterwards.
+/// Enables the pending capabilities, and responds with all that are enabled. Nodes cannot be
+/// downgraded afterwards.
 ///
 /// It is refused unless every member responds and supports all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinishUpgrade;
-
-impl Request for FinishUpgrade {
-    /// The capabilities that are enabled now.
-    type Response = Capabilities;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(3),
-        label: "finish_upgrade",
-        rights: Rights::Admin,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(GroupId::META)
-    }
-}
 
 /// Makes one node's data directory require these capabilities, so that versions without them refuse
 /// it. [`FinishUpgrade`] sends it to every member before it enables them.
@@ -119,19 +73,4 @@ impl Request for FinishUpgrade {
 pub struct RequireCapabilities {
     /// The capabilities, all of which the node must support.
     pub capabilities: Capabilities,
-}
-
-impl Request for RequireCapabilities {
-    type Response = ();
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(4),
-        label: "require_capabilities",
-        rights: Rights::Admin,
-        batch: BatchClass::Read,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
 }

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
-use crate::{GroupId, Rights};
+use crate::GroupId;
 
 /// Lets a session's polls queue at the node, so that a change need not wait for the next poll to
 /// arrive. Afterwards, a poll ends those before it only if it changes watches or does not wait.
@@ -15,19 +14,4 @@ pub struct QueuePolls {
     pub group: GroupId,
     /// The session, as in [`crate::WatchPoll`].
     pub session: u64,
-}
-
-impl Request for QueuePolls {
-    type Response = bool;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(12),
-        label: "queue_polls",
-        rights: Rights::Read,
-        batch: BatchClass::Local,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
 }

@@ -5,14 +5,11 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use aspen_client::{CallError, Channel, PeerAddress};
-use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::{self, watch};
 use aspen_core::{ClientRequest, ClientResponse, GroupId, ReadReply, ReadRequest};
 use async_trait::async_trait;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
-
-type Sending<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 
 pub(super) struct HostChannel {
     /// Set while this process is the host.
@@ -63,33 +60,12 @@ impl HostChannel {
             runtime::spawn(async move { old.channel.close().await });
         }
     }
-
-    /// Makes one attempt. It is `Unreachable` only if nothing was sent; the client retries it.
-    async fn send<T, F>(&self, peer: &PeerAddress, send: F) -> Result<T, CallError>
-    where
-        T: Send + 'static,
-        F: for<'a> FnOnce(&'a dyn Channel, &'a PeerAddress) -> Sending<'a, T> + Send + 'static,
-    {
-        let local = self.local().clone();
-        if let Some(local) = local {
-            let peer = peer.clone();
-            return spawn_if_pending(async move { send(&*local, &peer).await }.boxed()).await;
-        }
-        let mut remote = self.remote.subscribe();
-        let link = remote.borrow_and_update().clone().map_err(CallError::Unreachable)?;
-        match select(send(&*link.channel, link.address(peer)), pin!(remote.changed())).await {
-            // A new host on the same port refuses the old ticket, and is about to announce its own.
-            Either::Left((Err(CallError::Denied(reason)), _)) => Err(CallError::Lost(reason)),
-            Either::Left((result, _)) => result,
-            Either::Right(_) => Err(CallError::Lost("the directory's host has changed".to_owned())),
-        }
-    }
 }
 
 /// A call that its caller has stopped polling must not keep the node's files open.
-async fn spawn_if_pending<T: Send + 'static>(
-    mut call: Sending<'static, T>,
-) -> Result<T, CallError> {
+async fn spawn_if_pending(
+    mut call: BoxFuture<'static, Result<ClientResponse, CallError>>,
+) -> Result<ClientResponse, CallError> {
     if let Some(result) = (&mut call).now_or_never() {
         return result;
     }
@@ -100,22 +76,28 @@ async fn spawn_if_pending<T: Send + 'static>(
 
 #[async_trait]
 impl Channel for HostChannel {
+    /// Makes one attempt. It is `Unreachable` only if nothing was sent; the client retries it.
     async fn call(
         &self,
         peer: &PeerAddress,
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        self.send(peer, move |channel, peer| channel.call(peer, request, timeout)).await
-    }
-
-    async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        self.send(peer, move |channel, peer| channel.request(peer, request, timeout)).await
+        let local = self.local().clone();
+        if let Some(local) = local {
+            let peer = peer.clone();
+            let call = async move { local.call(&peer, request, timeout).await };
+            return spawn_if_pending(call.boxed()).await;
+        }
+        let mut remote = self.remote.subscribe();
+        let link = remote.borrow_and_update().clone().map_err(CallError::Unreachable)?;
+        let call = link.channel.call(link.address(peer), request, timeout);
+        match select(call, pin!(remote.changed())).await {
+            // A new host on the same port refuses the old ticket, and is about to announce its own.
+            Either::Left((Err(CallError::Denied(reason)), _)) => Err(CallError::Lost(reason)),
+            Either::Left((result, _)) => result,
+            Either::Right(_) => Err(CallError::Lost("the directory's host has changed".to_owned())),
+        }
     }
 
     fn read_now(&self, group: GroupId, request: &ReadRequest) -> Option<ReadReply> {

@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use aspen_core::runtime::{self, Instant};
 use aspen_core::access::KeySet;
 use aspen_core::request::commit::TransactionEnd;
-use aspen_core::{PartsRequest, PartsReply, LoadStep, Revision, 
-    CommitReply, CommitStep, Key, KeyRange, KeyValueStore, MemoryStore, Operation, Participant,
-    Pins, ReadConflict, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest, ShardId,
-    Transaction, TransactionId, TransactionOutcome, Validation, Watch, WatchError, WatchRequest,
-    WatchStream, WriteCommand, WriteError, WriteFailure,
+use aspen_core::runtime::{self, Instant};
+use aspen_core::{
+    CommitReply, CommitStep, Key, KeyRange, KeyValueStore, LoadStep, MemoryStore, Operation,
+    Participant, PartsReply, PartsRequest, Pins, ReadConflict, ReadError, ReadReply, ReadRequest,
+    Revision, ScanPage, ScanRequest, ShardId, Transaction, TransactionId, TransactionOutcome,
+    Validation, Watch, WatchError, WatchRequest, WatchStream, WriteCommand, WriteError,
+    WriteFailure,
 };
 use aspen_txn::{CrossShardStore, Database};
 use async_trait::async_trait;

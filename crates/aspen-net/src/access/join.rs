@@ -10,7 +10,7 @@
 use std::io;
 use std::time::Duration;
 
-use aspen_core::{JoinOptions, JoinReply, JoinRequest, RequestHandler, runtime};
+use aspen_core::{JoinReply, JoinRequest, RequestHandler, runtime};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 
 use crate::access::channel_proof::JoinRole;
@@ -35,8 +35,7 @@ pub(crate) async fn ask_to_join(
     dialer: &Dialer,
     cookie: &Cookie,
     peer: &PeerAddress,
-    request: JoinRequest,
-    options: &JoinOptions,
+    request: &JoinRequest,
     timeout: Duration,
 ) -> Result<JoinReply, JoinError> {
     // Ends before `timeout`, whose error does not say what was tried.
@@ -46,7 +45,7 @@ pub(crate) async fn ask_to_join(
             .connect(|| Some(peer.clone()), Protocol::Join, connect_timeout)
             .await
             .map_err(|error| JoinError::Unreachable(error.to_string()))?;
-        let reply = exchange(&connection, cookie, &request, options).await;
+        let reply = exchange(&connection, cookie, request).await;
         close(&connection, CloseCode::Done, "done");
         reply
     };
@@ -57,7 +56,6 @@ async fn exchange(
     connection: &Connection,
     cookie: &Cookie,
     request: &JoinRequest,
-    options: &JoinOptions,
 ) -> Result<JoinReply, JoinError> {
     let ended = |error: io::Error| close_error(connection, &error);
     let (mut send, mut recv) =
@@ -70,7 +68,7 @@ async fn exchange(
         return Err(JoinError::CookieMismatch);
     }
     write_frame(&mut send, request).await.map_err(ended)?;
-    write_frame(&mut send, options).await.map_err(ended)?;
+    write_frame(&mut send, &request.options).await.map_err(ended)?;
     read_frame(&mut recv, AUTHENTICATED_FRAME_BYTES_MAX).await.map_err(ended)
 }
 
@@ -91,10 +89,10 @@ pub(crate) async fn receive_join(
     timeout: Duration,
 ) -> Result<(), Refusal> {
     let receiving = receive_request(connection, cookie);
-    let (mut send, request, options) = runtime::timeout(timeout, receiving)
+    let (mut send, request) = runtime::timeout(timeout, receiving)
         .await
         .map_err(|_| refusal(CloseCode::Malformed, "no proof and request in time"))??;
-    let reply = decide(connection, handler, request, options).await;
+    let reply = decide(connection, handler, request).await;
     let written = write_frame(&mut send, &reply).await;
     written.map_err(|error| refusal(CloseCode::Malformed, &error.to_string()))?;
     // Closing here could overtake the reply: the joiner closes once it has it.
@@ -107,7 +105,7 @@ pub(crate) async fn receive_join(
 async fn receive_request(
     connection: &Connection,
     cookie: &Cookie,
-) -> Result<(SendStream, JoinRequest, JoinOptions), Refusal> {
+) -> Result<(SendStream, JoinRequest), Refusal> {
     let malformed = |error: io::Error| refusal(CloseCode::Malformed, &error.to_string());
     let (mut send, mut recv) =
         connection.accept_bi().await.map_err(|error| malformed(error.into()))?;
@@ -120,19 +118,18 @@ async fn receive_request(
     let own: Proof = *cookie.join_proof(connection, JoinRole::Member).as_bytes();
     write_frame(&mut send, &own).await.map_err(malformed)?;
     let request = read_request(&mut recv).await.map_err(malformed)?;
-    let options = read_frame(&mut recv, AUTHENTICATED_FRAME_BYTES_MAX).await.map_err(malformed)?;
-    Ok((send, request, options))
+    Ok((send, request))
 }
 
 async fn read_request(recv: &mut RecvStream) -> io::Result<JoinRequest> {
-    read_frame(recv, AUTHENTICATED_FRAME_BYTES_MAX).await
+    let request = read_frame(recv, AUTHENTICATED_FRAME_BYTES_MAX).await?;
+    Ok(JoinRequest { options: read_frame(recv, AUTHENTICATED_FRAME_BYTES_MAX).await?, ..request })
 }
 
 async fn decide(
     connection: &Connection,
     handler: &dyn RequestHandler,
     request: JoinRequest,
-    options: JoinOptions,
 ) -> JoinReply {
     let key = endpoint_key(connection.remote_id());
     if request.node.endpoint != key {
@@ -140,7 +137,7 @@ async fn decide(
         let text = format!("the request names key {named}, but the connection's key is {key}");
         return JoinReply::Refused(text);
     }
-    let decision = runtime::timeout(DECISION_TIMEOUT, handler.join_with(request, options)).await;
+    let decision = runtime::timeout(DECISION_TIMEOUT, handler.join(request)).await;
     decision.unwrap_or_else(|_| JoinReply::Retry("the node timed out handling the join".to_owned()))
 }
 

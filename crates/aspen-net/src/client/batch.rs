@@ -9,16 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::progress::Progress;
-use aspen_core::request::{BatchClass, EncodedRequest, EncodedResponse};
+use aspen_core::request::BatchClass;
 use aspen_core::trace::TraceContext;
 use aspen_core::{
     ClientRequest, ClientResponse, Command, Consistency, ControlRequest, LeaseRequest,
-    MESSAGE_BYTES_MAX, SCAN_RESULTS_MAX,
+    MESSAGE_BYTES_MAX, SCAN_RESULTS_MAX, ScanRequest,
 };
 use tokio::sync::Semaphore;
 
-use crate::client::encoded_size::{encoded_request_bytes_max, request_bytes_max};
-use crate::client::exchange::{Batched, exchange, not_sent, too_few_responses};
+use crate::client::encoded_size::request_bytes;
+use crate::client::exchange::{exchange, not_sent, too_few_responses};
 use crate::client::lane::{BatchLane, EAGER_BATCHES};
 use crate::connection::deadline::{CallTimeout, within};
 use crate::connection::send_queue::SendQueue;
@@ -58,9 +58,13 @@ enum LaneKind {
     Deferrable,
     /// Leases would expire while their keep-alives wait behind reads.
     KeepAlive,
+    /// Encoded requests travel in other messages. They have a lane for each [`BatchClass`].
+    EncodedLocal,
+    EncodedRead,
+    EncodedWrite,
 }
 
-const LANES: usize = 6;
+const LANES: usize = LaneKind::EncodedWrite as usize + 1;
 
 /// How many deferrable requests have a batch each; further ones share a batch, and each of these
 /// waits for the last of them. More finishes transactions sooner under a medium load; fewer makes
@@ -68,8 +72,16 @@ const LANES: usize = 6;
 const DEFERRABLE_BATCHES: usize = 8;
 
 impl LaneKind {
-    fn of(request: &ClientRequest) -> Self {
-        match request {
+    /// Returns `None` for a request that is sent in a batch of its own.
+    fn of(request: &ClientRequest) -> Option<Self> {
+        Some(match request {
+            ClientRequest::Watch { .. }
+            | ClientRequest::Sql { .. }
+            | ClientRequest::SqlAllShards { .. }
+            | ClientRequest::Control(
+                ControlRequest::NodeReports | ControlRequest::ConnectPeer { .. },
+            ) => return None,
+            ClientRequest::Scan { request, .. } if is_bulk_scan(request) => return None,
             ClientRequest::Propose { command: Command::Commit(step), .. } if step.is_patient() => {
                 Self::Deferrable
             }
@@ -82,18 +94,20 @@ impl LaneKind {
             ClientRequest::Validate { .. } | ClientRequest::Parts { .. } => Self::Read,
             ClientRequest::Scan { .. }
             | ClientRequest::Control(_)
-            | ClientRequest::Lease { .. }
-            | ClientRequest::Watch { .. }
-            | ClientRequest::Sql { .. }
-            | ClientRequest::SqlAllShards { .. } => Self::Other,
-        }
+            | ClientRequest::Lease { .. } => Self::Other,
+            ClientRequest::Encoded(request) => match request.batch_class() {
+                BatchClass::Local => Self::EncodedLocal,
+                BatchClass::Read => Self::EncodedRead,
+                BatchClass::Write => Self::EncodedWrite,
+                BatchClass::Alone => return None,
+            },
+        })
     }
 }
 
 /// Returns whether a request reads a full page from any replica, as backups do. If its caller moves
 /// on to another replica, a shared batch would still deliver the page.
-fn is_bulk_scan(request: &ClientRequest) -> bool {
-    let ClientRequest::Scan { request, .. } = request else { return false };
+fn is_bulk_scan(request: &ScanRequest) -> bool {
     request.limit == SCAN_RESULTS_MAX
         && matches!(request.consistency, Consistency::Stale | Consistency::AtRevision(_))
 }
@@ -101,9 +115,7 @@ fn is_bulk_scan(request: &ClientRequest) -> bool {
 /// Batches the calls to one node.
 pub(crate) struct Batcher {
     slot: Arc<ConnectionSlot>,
-    lanes: [Arc<BatchLane<ClientRequest>>; LANES],
-    /// For the batch classes `Local`, `Read` and `Write` of the open set.
-    encoded_lanes: [Arc<BatchLane<EncodedRequest>>; 3],
+    lanes: [Arc<BatchLane>; LANES],
     unbatched: Semaphore,
     send_queue: Arc<SendQueue>,
 }
@@ -117,11 +129,8 @@ impl Batcher {
             let eager_batches = if is_deferrable { DEFERRABLE_BATCHES } else { EAGER_BATCHES };
             BatchLane::new(Arc::clone(&slot), Arc::clone(&send_queue), eager_batches)
         });
-        let encoded_lanes = std::array::from_fn(|_| {
-            BatchLane::new(Arc::clone(&slot), Arc::clone(&send_queue), EAGER_BATCHES)
-        });
         let unbatched = Semaphore::new(UNBATCHED_CALLS_MAX);
-        Arc::new(Self { slot, lanes, encoded_lanes, unbatched, send_queue })
+        Arc::new(Self { slot, lanes, unbatched, send_queue })
     }
 
     /// The connection that the calls use.
@@ -132,8 +141,7 @@ impl Batcher {
     /// Whether no call waits and no connection is open.
     pub(crate) fn is_unused(&self) -> bool {
         let is_polling = self.unbatched.available_permits() < UNBATCHED_CALLS_MAX;
-        let idle = !is_polling && self.lanes.iter().all(|lane| lane.is_idle());
-        idle && self.encoded_lanes.iter().all(|lane| lane.is_idle()) && self.slot.is_down()
+        !is_polling && self.lanes.iter().all(|lane| lane.is_idle()) && self.slot.is_down()
     }
 
     /// Sends one request and waits for its answer.
@@ -142,65 +150,27 @@ impl Batcher {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        let bytes = request_bytes_max(&request);
-        let goes_alone = matches!(
-            request,
-            ClientRequest::Watch { .. }
-                | ClientRequest::Sql { .. }
-                | ClientRequest::SqlAllShards { .. }
-                | ClientRequest::Control(
-                    ControlRequest::NodeReports | ControlRequest::ConnectPeer { .. }
-                )
-        );
-        let is_batched = !goes_alone && !is_bulk_scan(&request);
-        let lane = is_batched.then(|| &self.lanes[LaneKind::of(&request) as usize]);
-        self.send(request, bytes, lane, timeout).await
-    }
-
-    /// Sends one request of the open set and waits for its response.
-    pub(crate) async fn request(
-        &self,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        let [local, read, write] = &self.encoded_lanes;
-        let lane = match request.batch_class() {
-            BatchClass::Local => Some(local),
-            BatchClass::Read => Some(read),
-            BatchClass::Write => Some(write),
-            BatchClass::Alone => None,
-        };
-        let bytes = encoded_request_bytes_max(&request);
-        self.send(request, bytes, lane, timeout).await
-    }
-
-    async fn send<R: Batched>(
-        &self,
-        request: R,
-        bytes: usize,
-        lane: Option<&Arc<BatchLane<R>>>,
-        timeout: Duration,
-    ) -> Result<R::Response, CallError> {
+        let bytes = request_bytes(&request);
         if bytes > MESSAGE_BYTES_MAX {
             return Err(CallError::TooLarge { len: bytes });
         }
         let (_span, trace) = propagation::outgoing().unzip();
         let timeout = CallTimeout::start(timeout, Progress::current());
-        match lane.filter(|_| trace.is_none()) {
-            Some(lane) => lane.call(request, bytes, timeout).await,
+        match LaneKind::of(&request).filter(|_| trace.is_none()) {
+            Some(lane) => self.lanes[lane as usize].call(request, bytes, timeout).await,
             None => Box::pin(self.call_unbatched(request, bytes, trace, timeout)).await,
         }
     }
 
     /// Sends a request in a batch of its own and outside of the lanes: its answer may wait for an
     /// event, take long, or be traced.
-    async fn call_unbatched<R: Batched>(
+    async fn call_unbatched(
         &self,
-        request: R,
+        request: ClientRequest,
         bytes: usize,
         trace: Option<TraceContext>,
         timeout: CallTimeout,
-    ) -> Result<R::Response, CallError> {
+    ) -> Result<ClientResponse, CallError> {
         let room = within(timeout.deadline, self.unbatched.acquire()).await;
         let Some(Ok(_permit)) = room else { return Err(not_sent()) };
         let connection = self.slot.connection_by(timeout.deadline).await?;

@@ -3,10 +3,9 @@
 use std::io;
 
 use aspen_core::progress::Progress;
-use aspen_core::request::{EncodedRequest, EncodedResponse, };
 use aspen_core::trace::TraceContext;
 use aspen_core::{ClientRequest, ClientResponse, GroupId};
-use iroh::endpoint::{Connection, };
+use iroh::endpoint::Connection;
 use irpc::RpcMessage;
 
 use crate::CallError;
@@ -17,84 +16,72 @@ use crate::protocol::{
     BatchCall, ClientService, EncodedCall, MixedCall, MixedEncodedCall, Numbered, TracedCall,
 };
 
-/// A kind of request that travels in batches.
-pub(crate) trait Batched: Sized + Send + 'static {
-    type Response: RpcMessage;
-
-    /// Returns the message for a batch. A traced batch has one request.
-    fn message(requests: Vec<Self>, trace: Option<TraceContext>) -> ClientService;
-
-    /// Returns the message for a batch with requests to several groups.
-    fn mixed_message(requests: Vec<Self>) -> ClientService;
-
-    /// Returns the group that the request waits for.
-    fn target(&self) -> Option<GroupId>;
+/// Returns the group that a request waits for.
+pub(crate) fn target(request: &ClientRequest) -> Option<GroupId> {
+    match request {
+        ClientRequest::Encoded(request) => request.group(),
+        other => other.group(),
+    }
 }
 
-impl Batched for ClientRequest {
-    type Response = ClientResponse;
-
-    fn message(mut requests: Vec<Self>, trace: Option<TraceContext>) -> ClientService {
-        if let Some(trace) = trace
-            && let Some(request) = requests.pop()
-        {
-            return ClientService::Traced(TracedCall(trace, Box::new(request)));
+/// Returns the message for a batch. A traced batch has one request. Encoded requests have lanes of
+/// their own; one among other requests would fail to serialize.
+fn message(
+    mut requests: Vec<ClientRequest>,
+    trace: Option<TraceContext>,
+    is_mixed: bool,
+) -> ClientService {
+    if requests.iter().all(|request| matches!(request, ClientRequest::Encoded(_))) {
+        let content = |request| match request {
+            ClientRequest::Encoded(content) => Some(content),
+            _ => None,
+        };
+        let contents = requests.into_iter().filter_map(content).collect();
+        if is_mixed {
+            return ClientService::MixedEncoded(MixedEncodedCall(contents));
         }
-        ClientService::Batch(BatchCall(requests))
+        return ClientService::Encoded(EncodedCall(trace, contents));
     }
-
-    fn mixed_message(requests: Vec<Self>) -> ClientService {
-        ClientService::Mixed(MixedCall(requests))
+    if is_mixed {
+        return ClientService::Mixed(MixedCall(requests));
     }
-
-    fn target(&self) -> Option<GroupId> {
-        self.group()
+    if let Some(trace) = trace
+        && let Some(request) = requests.pop()
+    {
+        return ClientService::Traced(TracedCall(trace, Box::new(request)));
     }
-
-}
-
-impl Batched for EncodedRequest {
-    type Response = EncodedResponse;
-
-    fn message(requests: Vec<Self>, trace: Option<TraceContext>) -> ClientService {
-        ClientService::Encoded(EncodedCall(trace, requests))
-    }
-
-    fn mixed_message(requests: Vec<Self>) -> ClientService {
-        ClientService::MixedEncoded(MixedEncodedCall(requests))
-    }
-
-    fn target(&self) -> Option<GroupId> {
-        self.group()
-    }
-
+    ClientService::Batch(BatchCall(requests))
 }
 
 /// Sends a batch of about `bytes` bytes, and passes each response with its position to `deliver`.
-pub(crate) async fn exchange<R: Batched>(
+pub(crate) async fn exchange(
     connection: &Connection,
     queue: &SendQueue,
-    (requests, bytes): (Vec<R>, usize),
+    (requests, bytes): (Vec<ClientRequest>, usize),
     trace: Option<TraceContext>,
     progress: &Progress,
-    mut deliver: impl FnMut(usize, R::Response),
+    mut deliver: impl FnMut(usize, ClientResponse),
 ) -> Result<(), CallError> {
     let (count, mut received) = (requests.len(), 0);
-    let is_mixed = requests.windows(2).any(|pair| pair[0].target() != pair[1].target());
-    let message = if is_mixed { R::mixed_message(requests) } else { R::message(requests, trace) };
+    let is_mixed = requests.windows(2).any(|pair| target(&pair[0]) != target(&pair[1]));
+    let message = message(requests, trace, is_mixed);
+    let is_encoded = matches!(message, ClientService::Encoded(_) | ClientService::MixedEncoded(_));
     let failed = |error| send_failed(connection, &error);
     let message = transfer::encode(message, bytes).map_err(failed)?;
     let place = (message.len() > SMALL_BYTES_MAX).then(|| queue.enter(None, message.len()));
     let mut stream = transfer::send(connection, message, place, progress).await.map_err(failed)?;
     while received < count {
         let first = (!is_mixed).then_some(received);
-        match receive(&mut stream, first, &mut deliver).await {
-            Ok(responses) => received += responses,
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(too_few_responses());
-            }
-            Err(error) => return Err(lost_connection(connection, &error)),
-        }
+        let responses = if is_encoded {
+            let mut wrap = |position, content| deliver(position, ClientResponse::Encoded(content));
+            receive(&mut stream, first, &mut wrap).await
+        } else {
+            receive(&mut stream, first, &mut deliver).await
+        };
+        received += responses.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => too_few_responses(),
+            _ => lost_connection(connection, &error),
+        })?;
     }
     stream.finish();
     Ok(())

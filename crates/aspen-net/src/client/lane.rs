@@ -4,15 +4,15 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::GroupId;
 use aspen_core::progress::Progress;
 use aspen_core::runtime::{self, Instant};
+use aspen_core::{ClientRequest, ClientResponse, GroupId};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::CallError;
 use crate::client::batch::{BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, BATCHES_IN_FLIGHT_MAX};
-use crate::client::exchange::{Batched, exchange, too_few_responses};
+use crate::client::exchange::{exchange, target, too_few_responses};
 use crate::client::group_queues::GroupQueues;
 use crate::connection::deadline::{CallTimeout, within};
 use crate::connection::send_queue::SendQueue;
@@ -38,15 +38,15 @@ const PACED_WINDOW_BYTES: usize = 4 * BATCH_BYTES_MAX;
 const DIAL_ERROR_WAIT: Duration = Duration::from_millis(10);
 
 /// Requests that may share batches.
-pub(crate) struct BatchLane<R: Batched> {
+pub(crate) struct BatchLane {
     slot: Arc<ConnectionSlot>,
     send_queue: Arc<SendQueue>,
     eager_batches: usize,
-    queue: Mutex<Queue<R>>,
+    queue: Mutex<Queue>,
 }
 
-struct Queue<R: Batched> {
-    waiting: GroupQueues<PendingRequest<R>>,
+struct Queue {
+    waiting: GroupQueues<PendingRequest>,
     /// The tasks that send from the queue; 0 only when nothing waits.
     senders: usize,
     /// How many requests were in the last batch.
@@ -62,15 +62,15 @@ struct Queue<R: Batched> {
 }
 
 /// The callers of a batch by position, until they are answered.
-type Waiters<R> = Vec<Option<Waiter<R>>>;
+type Waiters = Vec<Option<Waiter>>;
 
-struct Batch<R: Batched> {
-    requests: Vec<R>,
-    waiters: Waiters<R>,
+struct Batch {
+    requests: Vec<ClientRequest>,
+    waiters: Waiters,
     bytes: usize,
 }
 
-impl<R: Batched> Queue<R> {
+impl Queue {
     /// Whether another sender is to start. A few batches are always sent, so that one is prepared
     /// while the other is answered. More of them only pay when they are well filled: every batch
     /// costs both sides the same.
@@ -93,9 +93,9 @@ impl<R: Batched> Queue<R> {
     }
 
     /// Takes the requests that wait, up to a full batch.
-    fn take_batch(&mut self, only_idle_groups: bool) -> Option<Batch<R>> {
+    fn take_batch(&mut self, only_idle_groups: bool) -> Option<Batch> {
         let mut batch = Batch { requests: Vec::new(), waiters: Vec::new(), bytes: 0 };
-        let is_abandoned = |pending: &PendingRequest<R>| pending.waiter.reply.is_closed();
+        let is_abandoned = |pending: &PendingRequest| pending.waiter.reply.is_closed();
         self.waiting.take(only_idle_groups, is_abandoned, |pending| {
             let is_full = batch.requests.len() == BATCH_REQUESTS_MAX
                 || batch.bytes + pending.bytes > BATCH_BYTES_MAX && !batch.requests.is_empty();
@@ -118,21 +118,21 @@ impl<R: Batched> Queue<R> {
     }
 }
 
-struct PendingRequest<R: Batched> {
+struct PendingRequest {
     id: u64,
-    request: R,
+    request: ClientRequest,
     bytes: usize,
-    waiter: Waiter<R>,
+    waiter: Waiter,
 }
 
-struct Waiter<R: Batched> {
+struct Waiter {
     group: Option<GroupId>,
     timeout: CallTimeout,
-    reply: oneshot::Sender<Result<R::Response, CallError>>,
+    reply: oneshot::Sender<Result<ClientResponse, CallError>>,
     _room: OwnedSemaphorePermit,
 }
 
-impl<R: Batched> BatchLane<R> {
+impl BatchLane {
     /// An empty lane over the slot's connection. `eager_batches` are sent however few requests
     /// wait.
     pub(crate) fn new(
@@ -162,11 +162,11 @@ impl<R: Batched> BatchLane<R> {
     /// Sends a request of at most `bytes` encoded bytes and waits for its answer.
     pub(crate) async fn call(
         self: &Arc<Self>,
-        request: R,
+        request: ClientRequest,
         bytes: usize,
         timeout: CallTimeout,
-    ) -> Result<R::Response, CallError> {
-        let group = request.target();
+    ) -> Result<ClientResponse, CallError> {
+        let group = target(&request);
         let room = self.queue.lock().waiting.room(group);
         let room = within(timeout.deadline, room.acquire_owned()).await;
         let Some(Ok(room)) = room else { return Err(CallError::queue_timeout()) };
@@ -185,7 +185,7 @@ impl<R: Batched> BatchLane<R> {
         }
     }
 
-    fn enqueue(self: &Arc<Self>, request: R, bytes: usize, waiter: Waiter<R>) -> u64 {
+    fn enqueue(self: &Arc<Self>, request: ClientRequest, bytes: usize, waiter: Waiter) -> u64 {
         let mut queue = self.queue.lock();
         let id = queue.next;
         queue.next += 1;
@@ -200,7 +200,7 @@ impl<R: Batched> BatchLane<R> {
         id
     }
 
-    fn start_pacing(self: &Arc<Self>, queue: &mut Queue<R>) {
+    fn start_pacing(self: &Arc<Self>, queue: &mut Queue) {
         if !queue.is_pacing && queue.wants_paced(self.eager_batches) {
             queue.is_pacing = true;
             runtime::spawn(Arc::clone(self).run_pacer());
@@ -233,7 +233,7 @@ impl<R: Batched> BatchLane<R> {
         None
     }
 
-    async fn send_paced(self: Arc<Self>, batch: Batch<R>) {
+    async fn send_paced(self: Arc<Self>, batch: Batch) {
         self.exchange((batch.requests, batch.bytes), batch.waiters).await;
         let mut queue = self.queue.lock();
         queue.paced -= 1;
@@ -246,7 +246,7 @@ impl<R: Batched> BatchLane<R> {
         self.queue.lock().waiting.remove(group, |pending| pending.id == id)
     }
 
-    fn answer(self: &Arc<Self>, waiter: Waiter<R>, result: Result<R::Response, CallError>) {
+    fn answer(self: &Arc<Self>, waiter: Waiter, result: Result<ClientResponse, CallError>) {
         let mut queue = self.queue.lock();
         if queue.waiting.settle(waiter.group) && queue.is_window_full(self.eager_batches) {
             self.start_pacing(&mut queue);
@@ -269,7 +269,7 @@ impl<R: Batched> BatchLane<R> {
     }
 
     /// Takes a sender's next batch; `None` ends the calling sender.
-    fn next_batch(self: &Arc<Self>) -> Option<Batch<R>> {
+    fn next_batch(self: &Arc<Self>) -> Option<Batch> {
         let mut queue = self.queue.lock();
         let batch = queue.take_batch(false);
         match batch {
@@ -279,7 +279,7 @@ impl<R: Batched> BatchLane<R> {
         batch
     }
 
-    async fn exchange(self: &Arc<Self>, requests: (Vec<R>, usize), waiters: Waiters<R>) {
+    async fn exchange(self: &Arc<Self>, requests: (Vec<ClientRequest>, usize), waiters: Waiters) {
         // The latest deadline: a waiter with an earlier one gives up on its own.
         let latest = waiters.iter().flatten().map(|waiter| waiter.timeout.deadline).max();
         let Some(deadline) = latest else { return };
@@ -308,7 +308,7 @@ impl<R: Batched> BatchLane<R> {
     async fn while_awaited(
         &self,
         mut exchange: Pin<&mut impl Future<Output = Result<(), CallError>>>,
-        waiters: &Mutex<Waiters<R>>,
+        waiters: &Mutex<Waiters>,
         progress: &Progress,
         deadline: Instant,
     ) -> Result<(), CallError> {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::boxed;
 use aspen_core::{ClientRequest, ClientResponse, EndpointKey, runtime};
 use iroh::Endpoint;
@@ -96,19 +95,6 @@ impl ClientNet {
         self.batchers.call(peer, request, timeout).await
     }
 
-    /// Sends a request of the open set to a node and waits for its response, at most `timeout`.
-    ///
-    /// # Errors
-    /// See [`CallError`], which says whether the request may have been handled.
-    pub async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        self.batchers.batcher(peer)?.request(request, timeout).await
-    }
-
     /// Connects to a node and returns the path to it. Keeps trying for about `timeout` while the
     /// node is unreachable or only a relay reaches it.
     ///
@@ -198,7 +184,7 @@ impl Batchers {
     }
 
     /// Returns the batcher of the calls to a node.
-    pub(crate) fn batcher(&self, peer: &PeerAddress) -> Result<Arc<Batcher>, CallError> {
+    fn batcher(&self, peer: &PeerAddress) -> Result<Arc<Batcher>, CallError> {
         let mut nodes = self.nodes.lock();
         if let Some(called) = nodes.get_mut(&peer.endpoint) {
             if called.address != *peer {

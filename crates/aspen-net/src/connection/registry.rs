@@ -41,7 +41,9 @@ struct OpenConnection {
 impl OpenConnection {
     /// Whether it carries requests to or from the peer. Joins do not, and close on their own.
     fn connects_to(&self, peer: EndpointKey) -> bool {
-        self.peer == peer && self.protocol != Protocol::Join && self.connection.close_reason().is_none()
+        self.peer == peer
+            && self.protocol != Protocol::Join
+            && self.connection.close_reason().is_none()
     }
 }
 
@@ -131,7 +133,8 @@ impl Connections {
     pub(crate) fn metrics(&self, is_member: impl Fn(EndpointKey) -> bool) -> NetMetrics {
         let table = self.table.lock();
         let connections = table.open.values().map(|open| &open.connection);
-        let is_client = |open: &&OpenConnection| open.protocol == Protocol::Client && !is_member(open.peer);
+        let is_client =
+            |open: &&OpenConnection| open.protocol == Protocol::Client && !is_member(open.peer);
         NetMetrics {
             connections: table.open.len(),
             client_connections: table.open.values().filter(is_client).count(),

@@ -1,23 +1,24 @@
 //! Connection of an admitted client: its batches, and the messages that answer them.
 
+use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::memory::{MemoryAccount, RequestMemory};
 use aspen_core::request::sql::SqlStatement;
-use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError};
+use aspen_core::request::{EncodedRequest, Request, RequestError};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, InvalidRequest, MESSAGE_BYTES_MAX, ReadError,
     RequestHandler, WriteError, WriteFailure, runtime,
 };
-use futures_util::future::{BoxFuture, join_all, try_join};
+use futures_util::future::{BoxFuture, try_join};
 use futures_util::stream::FuturesUnordered;
 use iroh::endpoint::Connection;
 use irpc::channel::mpsc;
 use irpc::{RpcMessage, WithChannels};
 use tracing::{Instrument, Span};
 
-use crate::client::encoded_size::{encoded_response_bytes_max, response_bytes_max};
+use crate::client::encoded_size::response_bytes;
 use crate::connection::close::{CloseCode, close};
 use crate::connection::registry::Connections;
 use crate::node::mixed_batch::{by_group, next_responses};
@@ -54,13 +55,13 @@ impl ClientConnection {
     async fn dispatch(&self, message: ClientMessage) {
         match message {
             ClientMessage::Batch(WithChannels { inner, tx, .. }) => {
-                self.answer_batch(inner.0, tx).await
+                self.answer_batch(inner.0, tx, identity).await
             }
             ClientMessage::Traced(WithChannels {
                 inner: TracedCall(trace, request), tx, ..
             }) => {
                 let span = propagation::incoming(trace);
-                self.answer_batch(vec![*request], tx).instrument(span).await;
+                self.answer_batch(vec![*request], tx, identity).instrument(span).await;
             }
             ClientMessage::Encoded(WithChannels {
                 inner: EncodedCall(trace, requests),
@@ -68,13 +69,14 @@ impl ClientConnection {
                 ..
             }) => {
                 let span = trace.map_or_else(Span::none, propagation::incoming);
-                self.answer_encoded(requests, tx).instrument(span).await;
+                let answering = self.answer_batch(wrap(requests), tx, ClientResponse::into_encoded);
+                answering.instrument(span).await;
             }
             ClientMessage::Mixed(WithChannels { inner, tx, .. }) => {
-                Box::pin(self.answer_mixed(inner.0, tx)).await;
+                Box::pin(self.answer_mixed(inner.0, tx, identity)).await;
             }
             ClientMessage::MixedEncoded(WithChannels { inner, tx, .. }) => {
-                Box::pin(self.answer_mixed_encoded(inner.0, tx)).await;
+                Box::pin(self.answer_mixed(wrap(inner.0), tx, ClientResponse::into_encoded)).await;
             }
         }
     }
@@ -90,32 +92,6 @@ impl ClientConnection {
         true
     }
 
-    async fn answer_encoded(
-        &self,
-        requests: Vec<EncodedRequest>,
-        tx: mpsc::Sender<Vec<EncodedResponse>>,
-    ) {
-        if !self.admit(requests.len()) {
-            return;
-        }
-        let only_queries = requests.iter().all(|request| request.id() == SqlStatement::SPEC.id);
-        let handling = requests.into_iter().map(|request| self.handle_encoded(request));
-        let responses = tokio::select! {
-            biased;
-            responses = join_all(handling) => responses,
-            () = tx.closed(), if only_queries => return,
-        };
-        let bytes = send_responses(&tx, responses, encoded_within_limit, 0).await;
-        keep_stoppable(&tx, bytes).await;
-    }
-
-    async fn handle_encoded(&self, request: EncodedRequest) -> EncodedResponse {
-        match &self.budget {
-            Some(budget) => budget.handle_encoded(&*self.handler, self.caller, request).await,
-            None => self.handler.handle_encoded(self.caller, request).await,
-        }
-    }
-
     fn handle(&self, requests: Vec<ClientRequest>) -> BoxFuture<'_, Vec<ClientResponse>> {
         match &self.budget {
             Some(budget) => Box::pin(budget.handle(&*self.handler, self.caller, requests)),
@@ -123,10 +99,12 @@ impl ClientConnection {
         }
     }
 
-    async fn answer_batch(
+    /// `to_wire` converts a response to the type that the client's message expects.
+    async fn answer_batch<R: RpcMessage>(
         &self,
         requests: Vec<ClientRequest>,
-        tx: mpsc::Sender<Vec<ClientResponse>>,
+        tx: mpsc::Sender<Vec<R>>,
+        to_wire: fn(ClientResponse) -> R,
     ) {
         if !self.admit(requests.len()) {
             return;
@@ -138,14 +116,16 @@ impl ClientConnection {
             responses = handling => responses,
             () = tx.closed(), if only_queries => return,
         };
-        let bytes = send_responses(&tx, responses, within_limit, 0).await;
+        let sized = |response| sized(response, to_wire);
+        let bytes = send_responses(&tx, responses, sized, 0).await;
         keep_stoppable(&tx, bytes).await;
     }
 
-    async fn answer_mixed(
+    async fn answer_mixed<R: RpcMessage>(
         &self,
         requests: Vec<ClientRequest>,
-        tx: mpsc::Sender<Vec<Numbered<ClientResponse>>>,
+        tx: mpsc::Sender<Vec<Numbered<R>>>,
+        to_wire: fn(ClientResponse) -> R,
     ) {
         if !self.admit(requests.len()) {
             return;
@@ -159,44 +139,32 @@ impl ClientConnection {
                 positions.into_iter().zip(responses).map(numbered).collect::<Vec<_>>()
             });
         }
-        send_parts(&tx, parts, only_queries, within_limit).await;
+        send_parts(&tx, parts, only_queries, move |response| sized(response, to_wire)).await;
     }
+}
 
-    async fn answer_mixed_encoded(
-        &self,
-        requests: Vec<EncodedRequest>,
-        tx: mpsc::Sender<Vec<Numbered<EncodedResponse>>>,
-    ) {
-        if !self.admit(requests.len()) {
-            return;
-        }
-        let parts = FuturesUnordered::new();
-        for (number, request) in (0..).zip(requests) {
-            parts.push(async move {
-                vec![Numbered { number, content: self.handle_encoded(request).await }]
-            });
-        }
-        send_parts(&tx, parts, false, encoded_within_limit).await;
-    }
+fn wrap(contents: Vec<EncodedRequest>) -> Vec<ClientRequest> {
+    contents.into_iter().map(ClientRequest::Encoded).collect()
 }
 
 /// A query or scan whose caller has gone would only take time from others, and from its own retry.
 /// Reads of keys are too cheap to be worth the check.
 fn is_query(request: &ClientRequest) -> bool {
-    use ClientRequest::{Scan, Sql, SqlAllShards};
+    use ClientRequest::{Encoded, Scan, Sql, SqlAllShards};
     matches!(request, Scan { .. } | Sql { .. } | SqlAllShards { .. })
+        || matches!(request, Encoded(content) if content.id() == SqlStatement::SPEC.id)
 }
 
 /// Sends the responses of a mixed batch as its parts finish. The parts keep running while the
 /// client is slow to read, because they may hold what other requests wait for.
-async fn send_parts<R: RpcMessage>(
+async fn send_parts<T, R: RpcMessage>(
     tx: &mpsc::Sender<Vec<Numbered<R>>>,
-    mut parts: FuturesUnordered<impl Future<Output = Vec<Numbered<R>>>>,
+    mut parts: FuturesUnordered<impl Future<Output = Vec<Numbered<T>>>>,
     ends_with_caller: bool,
-    within_limit: fn(R) -> (R, usize),
+    sized: impl Fn(T) -> (R, usize) + Copy,
 ) {
-    let within_limit = move |Numbered { number, content }: Numbered<R>| {
-        let (content, len) = within_limit(content);
+    let sized = move |Numbered { number, content }: Numbered<T>| {
+        let (content, len) = sized(content);
         (Numbered { number, content }, len)
     };
     let (finished, mut unsent) = tokio::sync::mpsc::channel(parts.len().max(1));
@@ -216,7 +184,7 @@ async fn send_parts<R: RpcMessage>(
                 () = tx.closed(), if ends_with_caller => return Err(()),
             };
             let Some(responses) = responses else { break };
-            bytes = send_responses(tx, responses, within_limit, bytes).await;
+            bytes = send_responses(tx, responses, sized, bytes).await;
         }
         keep_stoppable(tx, bytes).await;
         Ok(())
@@ -234,15 +202,15 @@ async fn keep_stoppable<T: RpcMessage>(tx: &mpsc::Sender<T>, bytes: usize) {
 }
 
 /// Sends the responses, in as many messages as their sizes need. Returns `total` plus their size.
-async fn send_responses<R: RpcMessage>(
+async fn send_responses<T, R: RpcMessage>(
     tx: &mpsc::Sender<Vec<R>>,
-    responses: Vec<R>,
-    within_limit: impl Fn(R) -> (R, usize),
+    responses: Vec<T>,
+    sized: impl Fn(T) -> (R, usize),
     mut total: usize,
 ) -> usize {
     let (mut message, mut bytes) = (Vec::with_capacity(responses.len()), 0);
     for response in responses {
-        let (response, len) = within_limit(response);
+        let (response, len) = sized(response);
         if bytes + len > RESPONSE_BYTES_TARGET && !message.is_empty() {
             if !send(tx, std::mem::take(&mut message), total).await {
                 return total;
@@ -273,12 +241,12 @@ async fn send<T: RpcMessage>(tx: &mpsc::Sender<T>, message: T, total: usize) -> 
 }
 
 /// The response and its length, or an error instead when it does not fit in a message.
-fn within_limit(response: ClientResponse) -> (ClientResponse, usize) {
-    let len = response_bytes_max(&response);
+fn sized<R>(response: ClientResponse, to_wire: fn(ClientResponse) -> R) -> (R, usize) {
+    let len = response_bytes(&response);
     if len <= MESSAGE_BYTES_MAX {
-        return (response, len);
+        return (to_wire(response), len);
     }
-    let limit = too_large(len);
+    let limit = InvalidRequest::limit("MESSAGE_BYTES_MAX of the answer", MESSAGE_BYTES_MAX, len);
     let response = match response {
         ClientResponse::Read(_) => ClientResponse::Read(Err(ReadError::Invalid(limit))),
         ClientResponse::Scan(_) => ClientResponse::Scan(Err(ReadError::Invalid(limit))),
@@ -294,24 +262,12 @@ fn within_limit(response: ClientResponse) -> (ClientResponse, usize) {
         ClientResponse::Sql(_) => ClientResponse::Sql(Err(limit.into())),
         ClientResponse::Validate(_) => ClientResponse::Validate(Err(ReadError::Invalid(limit))),
         ClientResponse::Parts(_) => ClientResponse::Parts(Err(ReadError::Invalid(limit))),
+        ClientResponse::Encoded(_) => {
+            ClientResponse::Encoded(Err(RequestError::invalid(limit.to_string()).maybe_applied()))
+        }
     };
-    let len = response_bytes_max(&response);
-    (response, len)
-}
-
-/// The same for the response to a request of the open set.
-fn encoded_within_limit(response: EncodedResponse) -> (EncodedResponse, usize) {
-    let len = encoded_response_bytes_max(&response);
-    if len <= MESSAGE_BYTES_MAX {
-        return (response, len);
-    }
-    let response = Err(RequestError::invalid(too_large(len).to_string()).maybe_applied());
-    let len = encoded_response_bytes_max(&response);
-    (response, len)
-}
-
-fn too_large(len: usize) -> InvalidRequest {
-    InvalidRequest::limit("MESSAGE_BYTES_MAX of the answer", MESSAGE_BYTES_MAX, len)
+    let len = response_bytes(&response);
+    (to_wire(response), len)
 }
 
 #[cfg(test)]

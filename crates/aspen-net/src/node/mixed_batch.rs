@@ -10,13 +10,15 @@ use futures_util::stream::{Stream, StreamExt};
 /// under load; shorter lowers the latency beside a stalled group.
 const LINGER: Duration = Duration::from_millis(5);
 
-/// Returns each group's requests with their positions in the batch.
+/// Returns each group's requests with their positions in the batch. The group of an encoded request
+/// is not known here, so each is a part of its own.
 pub(super) fn by_group(
     requests: Vec<ClientRequest>,
 ) -> impl Iterator<Item = (Vec<u64>, Vec<ClientRequest>)> {
     let mut parts = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
     for (position, request) in (0..).zip(requests) {
-        parts.entry(request.group()).or_default().extend([(position, request)]);
+        let alone = matches!(request, ClientRequest::Encoded(_)).then_some(position);
+        parts.entry((request.group(), alone)).or_default().extend([(position, request)]);
     }
     parts.into_values()
 }

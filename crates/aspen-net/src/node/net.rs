@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use aspen_core::memory::MemoryAccount;
 use aspen_core::request::access::{CookieReport, TicketRecord};
-use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::boxed;
 use aspen_core::trace::LogLimit;
 use aspen_core::{
-    ClientRequest, ClientResponse, ClusterId, EndpointKey, JoinOptions, JoinReply, JoinRequest,
-    NodeId, NodeRecord, PeerHandler, RequestHandler, Rights, Transport, runtime,
+    ClientRequest, ClientResponse, ClusterId, EndpointKey, JoinReply, JoinRequest, NodeId,
+    NodeRecord, PeerHandler, RequestHandler, Rights, Transport, runtime,
 };
 use iroh::Endpoint;
 use parking_lot::Mutex;
@@ -299,22 +298,8 @@ impl NodeNet {
         request: JoinRequest,
         timeout: Duration,
     ) -> Result<JoinReply, JoinError> {
-        self.join_with(peer, request, &JoinOptions::current(), timeout).await
-    }
-
-    /// Like [`NodeNet::join`], with options. Members older than 0.1.2 ignore them.
-    ///
-    /// # Errors
-    /// See [`JoinError`].
-    pub async fn join_with(
-        &self,
-        peer: &PeerAddress,
-        request: JoinRequest,
-        options: &JoinOptions,
-        timeout: Duration,
-    ) -> Result<JoinReply, JoinError> {
         for cookie in self.cookies.accepted() {
-            match ask_to_join(&self.dialer, cookie, peer, request.clone(), options, timeout).await {
+            match ask_to_join(&self.dialer, cookie, peer, &request, timeout).await {
                 Err(JoinError::CookieMismatch) => {}
                 answer => return answer,
             }
@@ -333,19 +318,6 @@ impl NodeNet {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
         self.batchers.call(peer, request, timeout).await
-    }
-
-    /// Sends a request of the open set to a member, with all rights.
-    ///
-    /// # Errors
-    /// See [`CallError`], which says whether the request may have been handled.
-    pub async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        self.batchers.batcher(peer)?.request(request, timeout).await
     }
 
     /// Issues a grant for a ticket; it never expires when `ttl_ms` is `None`. A shorter life limits

@@ -5,16 +5,15 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, Command, ControlError, ControlRequest, LeaseRequest,
-    ReadError, RequestHandler, Rights, TicketId, WriteFailure,
+    ReadError, Reply, RequestHandler, Rights, TicketId, WriteFailure,
 };
 use parking_lot::Mutex;
 
 use crate::RateLimited;
-use crate::client::encoded_size::{request_data_bytes, response_data_bytes};
+use crate::client::encoded_size::{request_bytes, response_bytes};
 
 /// What one ticket may ask of one node in a second; `None` for no limit. After a second of rest, it
 /// may ask for that much at once.
@@ -119,23 +118,10 @@ impl TicketBudget {
         let mut is_refused = refusals.iter().map(Option::is_some);
         requests.retain(|_| is_refused.next() == Some(false));
         let answers = handler.handle(caller, requests).await;
-        let bytes: usize = answers.iter().map(response_data_bytes).sum();
+        let bytes: usize = answers.iter().filter(|it| has_data(it)).map(response_bytes).sum();
         self.buckets.lock().bytes.tokens -= bytes as f64;
         let mut answers = answers.into_iter();
         refusals.into_iter().map_while(|refusal| refusal.or_else(|| answers.next())).collect()
-    }
-
-    /// Handles a request of the open set if it is within the budget.
-    pub(crate) async fn handle_encoded(
-        &self,
-        handler: &dyn RequestHandler,
-        caller: Caller,
-        request: EncodedRequest,
-    ) -> EncodedResponse {
-        self.charge(request.len_bytes()).map_err(ReadError::Overloaded)?;
-        let response = handler.handle_encoded(caller, request).await?;
-        self.buckets.lock().bytes.tokens -= response.len() as f64;
-        Ok(response)
     }
 
     fn refuse(&self, rights: Rights, request: &ClientRequest) -> Option<ClientResponse> {
@@ -145,7 +131,7 @@ impl TicketBudget {
                 "when rate limits are set, only an admin ticket can issue tickets".to_owned()
             }
             _ if is_exempt(request) => return None,
-            _ => self.charge(request_data_bytes(request)).err()?,
+            _ => self.charge(request_bytes(request)).err()?,
         };
         let (read, write) =
             (ReadError::Overloaded(why.clone()), WriteFailure::Overloaded(why.clone()));
@@ -186,6 +172,18 @@ fn is_exempt(request: &ClientRequest) -> bool {
     }
 }
 
+/// Whether a response counts towards the limit on bytes.
+fn has_data(response: &ClientResponse) -> bool {
+    matches!(
+        response,
+        ClientResponse::Read(Ok(_))
+            | ClientResponse::Scan(Ok(_))
+            | ClientResponse::Propose(Ok(Reply::Transaction(_)))
+            | ClientResponse::Sql(Ok(_))
+            | ClientResponse::Encoded(Ok(_))
+    )
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
@@ -216,6 +214,18 @@ mod tests {
         assert_eq!(passing(&limiter, 1), 10);
         assert_eq!(limiter.tickets.lock().len(), 1);
         assert_eq!(limiter.refused(), RateLimited { operations: 465, bytes: 0 });
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_encoded_request_is_charged() {
+        use aspen_core::request::EncodedRequest;
+        use aspen_core::request::upgrade::GetBuildInfo;
+
+        let budget = limiter(1, 0).budget(TicketId::new([1; 16]), RateLimits::default()).unwrap();
+        let request = EncodedRequest::new(&GetBuildInfo).unwrap().into();
+        assert_eq!(budget.refuse(Rights::Read, &request), None);
+        let error = budget.refuse(Rights::Read, &request).unwrap().into_encoded().unwrap_err();
+        assert!(error.message().contains("1 operations a second"), "{error}");
     }
 
     #[tokio::test(start_paused = true)]

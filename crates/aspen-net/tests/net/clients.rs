@@ -313,6 +313,23 @@ async fn answers_larger_than_a_message_together_arrive_in_several() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn encoded_requests_for_several_groups_get_their_own_responses() {
+    use aspen_core::request::EncodedRequest;
+    use aspen_core::request::commit::RenewLocks;
+
+    let node = start(options(1)).await;
+    let (client, peer) = (&client_of(&node, Rights::Read).await, &address(&node));
+    let calls = (0..40).map(|number| async move {
+        let id = TransactionId { begun_ms: number.into(), nonce: [0; 16] };
+        let request = RenewLocks { group: GroupId::from_raw(number % 3), id };
+        let request = EncodedRequest::new(&request).unwrap();
+        let echo = ClientResponse::Encoded(Ok(aspen_core::codec::encode(&request).unwrap()));
+        assert_eq!(client.call(peer, request.into(), PATIENCE).await.unwrap(), echo);
+    });
+    futures_util::future::join_all(calls).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_oversized_request_is_not_sent_and_an_oversized_answer_is_an_error() {
     let node = start(options(1)).await;
     let (client, peer) = (client_of(&node, Rights::Read).await, address(&node));

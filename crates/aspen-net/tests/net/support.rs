@@ -122,6 +122,9 @@ fn answer(request: ClientRequest) -> ClientResponse {
         ClientRequest::Validate { .. } => {
             ClientResponse::Validate(Ok(aspen_core::Validation::Unchanged))
         }
+        ClientRequest::Encoded(request) => {
+            ClientResponse::Encoded(Ok(aspen_core::codec::encode(&request).unwrap()))
+        }
         ClientRequest::Parts { .. } => ClientResponse::Parts(Ok(aspen_core::PartsReply::default())),
         ClientRequest::Sql { .. } | ClientRequest::SqlAllShards { .. } => {
             let error = aspen_core::SqlError::Unsupported("no SQL here".to_owned());

@@ -34,34 +34,24 @@ pub trait GroupSource: Send + Sync + 'static {
     async fn close(&self, group: GroupId);
 
     /// Closes a group whose replica has stopped, and gives its space back: nobody will ask this
-    /// replica again. By default what it holds stays.
-    async fn remove(&self, group: GroupId) {
-        self.close(group).await;
-    }
+    /// replica again.
+    async fn remove(&self, group: GroupId);
 
     /// Returns the damage for which [`GroupSource::open`] last failed, if that was the reason. The
     /// node then starts without the replica and rebuilds it.
-    fn damage(&self, _group: GroupId) -> Option<String> {
-        None
-    }
+    fn damage(&self, group: GroupId) -> Option<String>;
 
-    /// Returns the log of a closed group and the directory of its SQLite state, for a rebuild. By
-    /// default states cannot be rebuilt.
-    async fn files(&self, _group: GroupId) -> Option<(Arc<dyn GroupLog>, PathBuf)> {
-        None
-    }
+    /// Returns the log of a closed group and the directory of its SQLite state, for a rebuild, or
+    /// `None` if the state cannot be rebuilt.
+    async fn files(&self, group: GroupId) -> Option<(Arc<dyn GroupLog>, PathBuf)>;
 
-    /// Returns how many bytes of log entries all groups together may keep in memory. By default,
+    /// Returns how many bytes of log entries all groups together may keep in memory, or `None` if
     /// only each group has a limit.
-    fn entry_bytes_max(&self) -> Option<usize> {
-        None
-    }
+    fn entry_bytes_max(&self) -> Option<usize>;
 
     /// Returns how many leases of all groups together fit into memory, if that is limited.
     #[doc(hidden)]
-    fn leases_max(&self) -> Option<usize> {
-        None
-    }
+    fn leases_max(&self) -> Option<usize>;
 
     /// Gives checksums to the states that are created from now on.
     fn enable_checksums(&self) {}

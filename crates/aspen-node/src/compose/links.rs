@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use aspen_core::request::access::{CookieReport, TicketRecord};
-use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{
-    ClientRequest, ClientResponse, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
+    ClientRequest, ClientResponse, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
 };
 use aspen_net::{
     CallError, ClusterUnknown, Grant, JoinError, NetMetrics, PeerAddress, RateLimited,
@@ -31,7 +30,7 @@ pub trait Links: Send + Sync + 'static {
     fn set_peers(&self, peers: Vec<NodeRecord>);
 
     /// Looks for members also at these addresses.
-    fn look_also_at(&self, _peers: &[PeerAddress]) {}
+    fn look_also_at(&self, peers: &[PeerAddress]);
 
     /// Sends a client's request to another node, with all rights, and waits for the answer, at most
     /// `timeout`.
@@ -45,19 +44,6 @@ pub trait Links: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError>;
 
-    /// The same for a request of the open set.
-    ///
-    /// # Errors
-    /// As [`Links::call`].
-    async fn request(
-        &self,
-        _peer: &PeerAddress,
-        _request: EncodedRequest,
-        _timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        Ok(Err(RequestError::not_carried("Links::request")))
-    }
-
     /// Asks a node to register this one.
     ///
     /// # Errors
@@ -69,47 +55,25 @@ pub trait Links: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<JoinReply, JoinError>;
 
-    /// Like [`Links::join`], with options. The default implementation does not send them.
-    ///
-    /// # Errors
-    /// See [`JoinError`].
-    async fn join_with(
-        &self,
-        peer: &PeerAddress,
-        request: JoinRequest,
-        _options: &JoinOptions,
-        timeout: Duration,
-    ) -> Result<JoinReply, JoinError> {
-        self.join(peer, request, timeout).await
-    }
-
     /// Makes a grant of `rights` for a ticket; `ttl_ms` of `None` never ends.
     ///
     /// # Errors
     /// [`ClusterUnknown`] before the node has entered a cluster.
     fn issue_grant(&self, rights: Rights, ttl_ms: Option<u64>) -> Result<Grant, ClusterUnknown>;
 
-    /// Returns the grant of a named ticket. The default is `None`, for a network that does not call
+    /// Returns the grant of a named ticket. It is `None` for a network that does not call
     /// [`aspen_core::RequestHandler::for_ticket`].
-    fn named_grant(&self, _ticket: &TicketRecord) -> Option<Grant> {
-        None
-    }
+    fn named_grant(&self, ticket: &TicketRecord) -> Option<Grant>;
 
     /// Returns the cookies that the network accepts, if it has any.
-    fn cookie_report(&self) -> Option<CookieReport> {
-        None
-    }
+    fn cookie_report(&self) -> Option<CookieReport>;
 
     /// The metrics of the network.
     fn metrics(&self) -> NetMetrics;
 
     /// Whether the connection with a node goes through a relay.
-    fn is_relayed(&self, _node: NodeId) -> bool {
-        false
-    }
+    fn is_relayed(&self, node: NodeId) -> bool;
 
     /// How many requests the rate limits of tickets have refused.
-    fn rate_limited(&self) -> RateLimited {
-        RateLimited::default()
-    }
+    fn rate_limited(&self) -> RateLimited;
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Channel;
-use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, ControlRequest, GroupId, ReadReply, ReadRequest,
     RequestHandler, Rights, runtime,
@@ -63,12 +62,14 @@ impl LocalChannel {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        let label = RequestLabel::from(&request);
+        let label = RequestLabel::of(&request);
         let handling = self.service.handle(self.caller(), vec![request]);
         // The response is not sent to the client whose request may have led to this one.
         let handling = aspen_core::memory::RequestMemory::scope(None, handling);
         let Ok(mut answers) = runtime::timeout(timeout, handling).await else {
-            self.core.counters.requests.record_timeout(label, timeout);
+            if let Some(label) = label {
+                self.core.counters.requests.record_timeout(label, timeout);
+            }
             return Err(CallError::Timeout);
         };
         answers.pop().ok_or_else(|| CallError::Lost("the node returned no response".to_owned()))
@@ -91,18 +92,5 @@ impl Channel for LocalChannel {
             true => self.call_locally(request, timeout).await,
             false => self.core.links.call(self.unless_hidden(peer)?, request, timeout).await,
         }
-    }
-
-    async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        if peer.endpoint != self.core.endpoint {
-            return self.core.links.request(self.unless_hidden(peer)?, request, timeout).await;
-        }
-        let handling = self.service.handle_encoded(self.caller(), request);
-        runtime::timeout(timeout, handling).await.map_err(|_| CallError::Timeout)
     }
 }

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use aspen_core::request::access::{CookieReport, TicketRecord};
-use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
-    ClientRequest, ClientResponse, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
+    ClientRequest, ClientResponse, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
 };
 use aspen_net::{
     CallError, ClusterUnknown, Grant, JoinError, NetMetrics, NodeNet, PeerAddress, RateLimited,
@@ -41,15 +40,6 @@ impl Links for NodeNet {
         NodeNet::call(self, peer, request, timeout).await
     }
 
-    async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        NodeNet::request(self, peer, request, timeout).await
-    }
-
     async fn join(
         &self,
         peer: &PeerAddress,
@@ -57,16 +47,6 @@ impl Links for NodeNet {
         timeout: Duration,
     ) -> Result<JoinReply, JoinError> {
         NodeNet::join(self, peer, request, timeout).await
-    }
-
-    async fn join_with(
-        &self,
-        peer: &PeerAddress,
-        request: JoinRequest,
-        options: &JoinOptions,
-        timeout: Duration,
-    ) -> Result<JoinReply, JoinError> {
-        NodeNet::join_with(self, peer, request, options, timeout).await
     }
 
     fn issue_grant(&self, rights: Rights, ttl_ms: Option<u64>) -> Result<Grant, ClusterUnknown> {

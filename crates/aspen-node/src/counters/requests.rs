@@ -46,11 +46,10 @@ impl RequestLabel {
     pub(crate) fn data_name(self) -> Option<&'static str> {
         (!WAITING.contains(&(self as usize))).then(|| REQUESTS[self as usize])
     }
-}
 
-impl From<&ClientRequest> for RequestLabel {
-    fn from(request: &ClientRequest) -> Self {
-        match request {
+    /// Returns `None` for an encoded request, which is counted by the label of its type.
+    pub(crate) fn of(request: &ClientRequest) -> Option<Self> {
+        Some(match request {
             ClientRequest::Read { .. } => Self::Read,
             ClientRequest::Scan { .. } => Self::Scan,
             ClientRequest::Propose { .. } => Self::Write,
@@ -60,7 +59,8 @@ impl From<&ClientRequest> for RequestLabel {
             ClientRequest::Sql { .. } | ClientRequest::SqlAllShards { .. } => Self::Sql,
             ClientRequest::Validate { .. } => Self::Validate,
             ClientRequest::Parts { .. } => Self::Parts,
-        }
+            ClientRequest::Encoded(_) => return None,
+        })
     }
 }
 
@@ -100,7 +100,7 @@ pub(crate) struct RequestMetrics {
     /// For each kind those that succeeded, and those that failed.
     durations: [[DurationHistogram; 2]; REQUESTS.len()],
     errors: [[AtomicU64; ERRORS.len()]; REQUESTS.len()],
-    /// The kinds of the open set that were requested so far, by label.
+    /// The kinds of encoded requests that have arrived so far, by label.
     encoded: Mutex<BTreeMap<&'static str, KindMetrics>>,
 }
 
@@ -111,7 +111,7 @@ struct KindMetrics {
 }
 
 impl RequestMetrics {
-    /// Counts a request of the open set that is answered now.
+    /// Counts an encoded request that is answered now.
     pub(crate) fn record_encoded(
         &self,
         label: &'static str,
@@ -150,8 +150,7 @@ impl RequestMetrics {
     pub(crate) fn record(&self, began: Instant, responses: &[ClientResponse]) {
         let elapsed = runtime::elapsed(began);
         let mut counts = [[0; 2]; REQUESTS.len()];
-        for response in responses {
-            let (request, error) = labels(response);
+        for (request, error) in responses.iter().filter_map(labels) {
             counts[request as usize][usize::from(error.is_some())] += 1;
             if let Some(error) = error {
                 self.errors[request as usize][error as usize].fetch_add(1, Relaxed);
@@ -211,8 +210,8 @@ impl RequestMetrics {
     }
 }
 
-fn labels(response: &ClientResponse) -> (RequestLabel, Option<ErrorLabel>) {
-    match response {
+fn labels(response: &ClientResponse) -> Option<(RequestLabel, Option<ErrorLabel>)> {
+    Some(match response {
         ClientResponse::Read(result) => (RequestLabel::Read, read_error(result)),
         ClientResponse::Scan(result) => (RequestLabel::Scan, read_error(result)),
         ClientResponse::Propose(result) => (RequestLabel::Write, write_error(result)),
@@ -230,7 +229,8 @@ fn labels(response: &ClientResponse) -> (RequestLabel, Option<ErrorLabel>) {
         }
         ClientResponse::Validate(result) => (RequestLabel::Validate, read_error(result)),
         ClientResponse::Parts(result) => (RequestLabel::Parts, read_error(result)),
-    }
+        ClientResponse::Encoded(_) => return None,
+    })
 }
 
 fn read_error<T>(result: &Result<T, ReadError>) -> Option<ErrorLabel> {

@@ -109,7 +109,8 @@ impl PeerHandler for GuardedHandler {
             return Err(not_greeted());
         }
         let expected = guard.accepted(from).map(|id| header(id, guard.lineage.current().id));
-        let header = expected.filter(|it| request.payload.starts_with(it)).ok_or_else(not_greeted)?;
+        let header =
+            expected.filter(|it| request.payload.starts_with(it)).ok_or_else(not_greeted)?;
         request.payload = request.payload.slice(header.len()..);
         request.kind -= ENVELOPED;
         handler.handle(from, request).await

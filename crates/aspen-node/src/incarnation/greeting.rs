@@ -68,7 +68,9 @@ impl IncarnationGuard {
         let payload = self.greeting_for(peer).map_err(|error| unreachable(peer, error))?;
         let request = PeerRequest { group: NO_GROUP, kind: GREETING, payload };
         let answer = self.transport.call(peer, Lane::Consensus, request, GREETING_TIMEOUT).await;
-        if let Err(TransportError::Rejected { rejection: PeerRejection::NoSuchGroup(_), .. }) = answer {
+        if let Err(TransportError::Rejected { rejection: PeerRejection::NoSuchGroup(_), .. }) =
+            answer
+        {
             self.report_old_version(peer);
             return Err(unreachable(peer, "it runs version 0.1.4 or older; upgrade it"));
         }

@@ -10,7 +10,7 @@ use aspen_core::runtime::Elapsed;
 use aspen_core::runtime::boxed;
 use aspen_core::{ClusterId, EndpointKey, GroupId, NodeId, runtime};
 use aspen_raft::OpenError;
-use aspen_storage::{LogDisk, LogOptions, MemoryStateMachine, RedbLogStore};
+use aspen_storage::{GroupLog, LogDisk, LogOptions, MemoryStateMachine, RedbLogStore};
 use async_trait::async_trait;
 use parking_lot::RwLock;
 
@@ -113,6 +113,26 @@ impl GroupSource for MemoryGroups {
     async fn close(&self, group: GroupId) {
         // The state is dropped with its replica, and a log must not outlive it.
         let _ = self.log.forget(group).await;
+    }
+
+    async fn remove(&self, group: GroupId) {
+        self.close(group).await;
+    }
+
+    fn damage(&self, _: GroupId) -> Option<String> {
+        None
+    }
+
+    async fn files(&self, _: GroupId) -> Option<(Arc<dyn GroupLog>, PathBuf)> {
+        None
+    }
+
+    fn entry_bytes_max(&self) -> Option<usize> {
+        None
+    }
+
+    fn leases_max(&self) -> Option<usize> {
+        None
     }
 }
 

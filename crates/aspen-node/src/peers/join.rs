@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{ClusterId, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord};
+use aspen_core::{ClusterId, JoinReply, JoinRequest, NodeId, NodeRecord};
 use aspen_net::{JoinError, PeerAddress};
 
 use crate::compose::{Entry, Links};
@@ -80,9 +80,9 @@ pub async fn ask_to_join(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<Entry, JoinFailure> {
-    let request = JoinRequest { node: links.record(), cluster: Some(cluster) };
+    let request = JoinRequest::new(links.record(), Some(cluster));
     let find_peers = || std::future::ready(peers.to_vec());
-    join_through(links, find_peers, &request, &JoinOptions::current(), timeout).await
+    join_through(links, find_peers, &request, timeout).await
 }
 
 /// Like [`ask_to_join`], but looks for the peers before each attempt.
@@ -90,12 +90,11 @@ pub(crate) async fn join_through<F: Future<Output = Vec<PeerAddress>>>(
     links: &dyn Links,
     find_peers: impl Fn() -> F,
     request: &JoinRequest,
-    options: &JoinOptions,
     timeout: Duration,
 ) -> Result<Entry, JoinFailure> {
     let mut retry = RetryTimer::new(timeout);
     loop {
-        let last = match ask_any(links, &find_peers().await, request, options).await {
+        let last = match ask_any(links, &find_peers().await, request).await {
             JoinAnswer::Welcome { cluster, nodes } => return Ok(Entry { cluster, nodes }),
             JoinAnswer::Refused(refusal) => return Err(JoinFailure::Refused(refusal)),
             JoinAnswer::NotNow(cause) => cause,
@@ -112,11 +111,10 @@ pub(crate) async fn ask_any(
     links: &dyn Links,
     peers: &[PeerAddress],
     request: &JoinRequest,
-    options: &JoinOptions,
 ) -> JoinAnswer {
     let mut causes = Vec::new();
     for peer in peers {
-        match ask(links, peer, request, options).await {
+        match ask(links, peer, request).await {
             JoinAnswer::NotNow(cause) if causes.contains(&cause) => {}
             JoinAnswer::NotNow(cause) => causes.push(cause),
             decided => return decided,
@@ -129,15 +127,10 @@ pub(crate) async fn ask_any(
 }
 
 /// Asks one peer, and follows its redirects.
-async fn ask(
-    links: &dyn Links,
-    peer: &PeerAddress,
-    request: &JoinRequest,
-    options: &JoinOptions,
-) -> JoinAnswer {
+async fn ask(links: &dyn Links, peer: &PeerAddress, request: &JoinRequest) -> JoinAnswer {
     let (mut peer, mut leader) = (peer.clone(), String::new());
     for _ in 0..=REDIRECTS_MAX {
-        match links.join_with(&peer, request.clone(), options, ANSWER_TIMEOUT).await {
+        match links.join(&peer, request.clone(), ANSWER_TIMEOUT).await {
             Ok(JoinReply::Welcome { cluster, nodes }) => {
                 return JoinAnswer::Welcome { cluster, nodes };
             }

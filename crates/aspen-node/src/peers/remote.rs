@@ -106,15 +106,13 @@ fn online_peer(core: &Core, node: NodeId) -> Option<PeerAddress> {
     Some(PeerAddress::from(&core.directory.node(node).filter(|_| is_online)?))
 }
 
-/// Sends a request of the open set to another node; `None` if it does not respond.
+/// Sends a [`Request`] to another node; `None` if it does not respond.
 pub(crate) async fn request<R: Request>(
     core: &Core,
     node: NodeId,
     request: &R,
 ) -> Option<Result<R::Response, RequestError>> {
-    let (peer, encoded) = (online_peer(core, node)?, EncodedRequest::new(request).ok()?);
-    let response = core.links.request(&peer, encoded, ANSWER_TIMEOUT).await;
-    response.ok().map(decode_response::<R>)
+    ask(core, node, EncodedRequest::new(request).ok()?.into()).await.map(decode_response::<R>)
 }
 
 /// Sends a request to several nodes at once, and returns the successful responses.

@@ -1,12 +1,9 @@
-//! Dispatch of the open set of requests: rights, capabilities and metrics follow from each
-//! request's declaration.
+//! Dispatch of encoded requests: rights and metrics follow from each request's declaration.
 
 use aspen_core::request::access::{
     GetCookies, IssueTicket, ListTickets, ReissueTicket, RevokeTicket,
 };
-use aspen_core::request::backup::{
-    GetAgedTtls, GetBackupJob, GetGrantedTtls, GetRestoringGroups,
-};
+use aspen_core::request::backup::{GetAgedTtls, GetBackupJob, GetGrantedTtls, GetRestoringGroups};
 use aspen_core::request::commit::{EndTransactions, RenewLocks, ValidateNow};
 use aspen_core::request::contention::{EndClaim, GetContendedKeys, ProtectReads, TakeTurn};
 use aspen_core::request::credentials::{
@@ -17,7 +14,7 @@ use aspen_core::request::etcd::{
 };
 use aspen_core::request::growth::{GetGrowth, GetLatencies, GetSpace, SetGrowth};
 use aspen_core::request::health::{GetAilments, GetLeader, GetTime};
-use aspen_core::request::integrity::{GetIntegrity, GetReplicasWithoutRuns, VerifyGroup};
+use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication, SetVoting};
 use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
 use aspen_core::request::sql::SqlStatement;
@@ -26,7 +23,7 @@ use aspen_core::request::upgrade::{
     FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities,
 };
 use aspen_core::request::watch::QueuePolls;
-use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError, RequestSpec};
+use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError};
 use aspen_core::runtime::boxed;
 use aspen_core::{Caller, ErrorKind, GroupId, KeyRange, ReadError, Rights, codec, runtime};
 
@@ -45,7 +42,7 @@ use crate::{contention, counters, integrity, resize, upgrade, watches};
 macro_rules! handlers {
     ($($request:ty => $handler:path,)+) => {
         #[cfg(test)]
-        const SPECS: &[RequestSpec] =
+        const SPECS: &[aspen_core::request::RequestSpec] =
             &[GetReadableRanges::SPEC, SqlStatement::SPEC, $(<$request>::SPEC),+];
 
         /// Handles one request.
@@ -55,7 +52,6 @@ macro_rules! handlers {
             caller: Caller,
             request: EncodedRequest,
         ) -> EncodedResponse {
-            service.wait_until_checked().await;
             let core: &Core = &service.core;
             $(if request.id() == <$request>::SPEC.id {
                 let handle = |decoded| $handler(core, caller, decoded);
@@ -94,7 +90,6 @@ handlers! {
     RestoreCredentials => credentials::restore,
     VerifyGroup => integrity::verify_group,
     GetIntegrity => integrity::status,
-    GetReplicasWithoutRuns => integrity::replicas_without_runs,
     QueuePolls => watches::queue_polls,
     HasEtcdKeyspace => keyspace::exists,
     CreateEtcdKeyspace => keyspace::create,
@@ -140,7 +135,7 @@ async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>
     let began = runtime::now();
     let responding = async {
         let request: R = authorize(core, ticket, caller, request)?;
-        admit(core, R::SPEC).await?;
+        checks::require_member(core)?;
         if let Some(group) = request.leader_of().filter(|group| *group == GroupId::ETCD) {
             protected_groups::check(core, caller, group, R::SPEC.rights == Rights::Read).await?;
         }
@@ -174,14 +169,6 @@ fn authorize<R: Touches>(
         core.audit.action(who, format_args!("{label}{}", request.target()));
     }
     Ok(request)
-}
-
-async fn admit(core: &Core, spec: RequestSpec) -> Result<(), RequestError> {
-    checks::require_member(core)?;
-    match spec.capability {
-        Some(capability) => upgrade::require(core, capability).await,
-        None => Ok(()),
-    }
 }
 
 /// Adds the leader's address to a redirect.

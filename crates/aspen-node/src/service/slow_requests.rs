@@ -36,7 +36,7 @@ impl SlowLog {
         BatchTimer {
             log: self,
             timeline: Timeline::begin(Span::current()),
-            kind: first.and_then(|request| RequestLabel::from(request).data_name()),
+            kind: first.and_then(RequestLabel::of).and_then(RequestLabel::data_name),
             group: first.and_then(ClientRequest::group),
             requests: requests.len(),
         }

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use aspen_core::progress::Progress;
 use aspen_core::request::access::{CookieReport, TicketRecord};
-use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
-    ClientRequest, ClientResponse, EndpointKey, JoinOptions, JoinReply, JoinRequest, Lane, NodeId,
-    NodeRecord, PeerRequest, Rights, Transport, TransportError,
+    ClientRequest, ClientResponse, EndpointKey, JoinReply, JoinRequest, Lane, NodeId, NodeRecord,
+    PeerRequest, Rights, Transport, TransportError,
 };
 use aspen_net::{
     CallError, ClusterUnknown, Grant, JoinError, NetMetrics, NodeNet, PeerAddress, RateLimited,
@@ -123,34 +122,14 @@ impl Links for RestrictedNet {
         net.call(peer, request, timeout).await
     }
 
-    async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        let net = self.to_address(peer).map_err(CallError::Unreachable)?;
-        net.request(peer, request, timeout).await
-    }
-
     async fn join(
         &self,
         peer: &PeerAddress,
         request: JoinRequest,
         timeout: Duration,
     ) -> Result<JoinReply, JoinError> {
-        self.join_with(peer, request, &JoinOptions::current(), timeout).await
-    }
-
-    async fn join_with(
-        &self,
-        peer: &PeerAddress,
-        request: JoinRequest,
-        options: &JoinOptions,
-        timeout: Duration,
-    ) -> Result<JoinReply, JoinError> {
         let net = self.to_address(peer).map_err(JoinError::Unreachable)?;
-        net.join_with(peer, request, options, timeout).await
+        net.join(peer, request, timeout).await
     }
 
     fn issue_grant(&self, rights: Rights, ttl_ms: Option<u64>) -> Result<Grant, ClusterUnknown> {

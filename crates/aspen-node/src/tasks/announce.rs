@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aspen_core::capability::Capabilities;
 use aspen_core::{
-    ClusterController, JoinOptions, JoinRequest, NodeRecord, PeerRejection, TransportError, runtime,
+    ClusterController, JoinRequest, NodeRecord, PeerRejection, TransportError, runtime,
 };
 use aspen_net::PeerAddress;
 use futures_util::future::join_all;
@@ -126,8 +126,8 @@ async fn register(core: &Core) -> Result<(), String> {
     let others = core.directory.all().into_iter().filter(|record| record.id != own.id);
     let known = join_all(others.map(|record| unless_copy(core, record))).await;
     let peers: Vec<_> = known.into_iter().flatten().chain(core.directory.contacts()).collect();
-    let request = JoinRequest { node: own, cluster: Some(core.cluster) };
-    match ask_any(&*core.links, &peers, &request, &JoinOptions::current()).await {
+    let request = JoinRequest::new(own, Some(core.cluster));
+    match ask_any(&*core.links, &peers, &request).await {
         JoinAnswer::Welcome { nodes, .. } => {
             if core.directory.introduce(nodes) {
                 core.links.set_peers(core.directory.all());
@@ -188,7 +188,7 @@ pub(super) async fn call_silent_members(core: Arc<Core>) {
         });
         let call = |member: &NodeRecord| {
             let (core, address) = (&core, PeerAddress::from(member));
-            let request = JoinRequest { node: core.record(), cluster: Some(core.cluster) };
+            let request = JoinRequest::new(core.record(), Some(core.cluster));
             async move { core.links.join(&address, request, CALL_SILENT_EVERY).await }
         };
         let calls: Vec<_> = silent.map(call).collect();

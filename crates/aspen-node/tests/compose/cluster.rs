@@ -13,7 +13,7 @@ use aspen_node::compose::{
 };
 use aspen_raft::{OpenError, RaftOptions};
 use aspen_sharding::placement::Zone;
-use aspen_storage::{LogOptions, MemoryDisk, MemoryStateMachine, RedbLogStore};
+use aspen_storage::{GroupLog, LogOptions, MemoryDisk, MemoryStateMachine, RedbLogStore};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
@@ -67,6 +67,26 @@ impl GroupSource for Source {
     }
 
     async fn close(&self, _group: GroupId) {}
+
+    async fn remove(&self, group: GroupId) {
+        self.close(group).await;
+    }
+
+    fn damage(&self, _: GroupId) -> Option<String> {
+        None
+    }
+
+    async fn files(&self, _: GroupId) -> Option<(Arc<dyn GroupLog>, PathBuf)> {
+        None
+    }
+
+    fn entry_bytes_max(&self) -> Option<usize> {
+        None
+    }
+
+    fn leases_max(&self) -> Option<usize> {
+        None
+    }
 }
 
 /// A node that runs, and what to close after it.

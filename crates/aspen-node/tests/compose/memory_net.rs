@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, ClusterId, EndpointKey, GroupId, JoinReply, JoinRequest,
     Lane, NodeId, NodeRecord, PeerHandler, PeerRejection, PeerRequest, RequestHandler, Rights,
@@ -11,6 +12,7 @@ use aspen_core::{
 };
 use aspen_net::{
     CallError, ClusterUnknown, Cookie, Grant, JoinError, NetMetrics, PeerAddress, PeerMetrics,
+    RateLimited,
 };
 use aspen_node::compose::{ComposedNode, Links};
 use async_trait::async_trait;
@@ -147,6 +149,24 @@ impl Links for MemoryLinks {
             rtt_us: None,
         });
         NetMetrics { peers: peers.collect(), ..NetMetrics::default() }
+    }
+
+    fn look_also_at(&self, _: &[PeerAddress]) {}
+
+    fn named_grant(&self, _: &TicketRecord) -> Option<Grant> {
+        None
+    }
+
+    fn cookie_report(&self) -> Option<CookieReport> {
+        None
+    }
+
+    fn is_relayed(&self, _: NodeId) -> bool {
+        false
+    }
+
+    fn rate_limited(&self) -> RateLimited {
+        RateLimited::default()
     }
 }
 

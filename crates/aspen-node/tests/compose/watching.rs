@@ -345,7 +345,7 @@ async fn polls_queue_only_on_request_and_until_a_watch_is_added() {
 
     let request = QueuePolls { group: GroupId::shard(ShardId::new(0)), session: SESSION };
     let request = EncodedRequest::new(&request).unwrap();
-    let response = node.node.requests().handle_encoded(caller(), request).await;
+    let response = node.node.requests().handle(caller(), vec![request.into()]).await.remove(0);
     assert!(decode_response::<QueuePolls>(response).unwrap());
     let [third, fourth, fifth] = [3, 4, 5].map(|sequence| send(sequence, Vec::new()));
     for queued in [second, third] {

@@ -32,8 +32,7 @@ impl UnloggedReads {
         }
         let is_eager = hints.avoids_read_locks || runtime::buggify("avoid-read-locks");
         let is_worthwhile = reads.len() >= if is_eager { 1 } else { SHARDS_MIN };
-        (is_worthwhile && parts.contains_key(deciding_shard))
-            .then_some(Self(reads))
+        (is_worthwhile && parts.contains_key(deciding_shard)).then_some(Self(reads))
     }
 
     pub(super) fn include(&self, shard: ShardId) -> bool {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::{Channel, Client};
+use aspen_core::request::Request;
 use aspen_core::request::contention::{EndClaim, TakeTurn};
-use aspen_core::request::{EncodedRequest, EncodedResponse, Request};
 use aspen_core::runtime::sim::sleep;
 use aspen_core::{ClientRequest, ClientResponse, GroupId};
 use aspen_net::{CallError, PeerAddress};
@@ -40,20 +40,13 @@ impl Channel for SilentQueues {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        self.channel.call(peer, request, timeout).await
-    }
-
-    async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        let is_for_queue = [TakeTurn::SPEC.id, EndClaim::SPEC.id].contains(&request.id());
-        if is_for_queue && request.group().is_some_and(|group| self.failed.contains(&group)) {
+        if let ClientRequest::Encoded(content) = &request
+            && [TakeTurn::SPEC.id, EndClaim::SPEC.id].contains(&content.id())
+            && content.group().is_some_and(|group| self.failed.contains(&group))
+        {
             sleep(timeout).await;
             return Err(CallError::Timeout);
         }
-        self.channel.request(peer, request, timeout).await
+        self.channel.call(peer, request, timeout).await
     }
 }

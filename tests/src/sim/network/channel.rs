@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use aspen_client::Channel;
 use aspen_core::progress::Progress;
-use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::sim::sleep;
 use aspen_core::{ClientRequest, ClientResponse, EndpointKey, MESSAGE_BYTES_MAX, codec, runtime};
 use aspen_net::{CallError, PeerAddress};
@@ -42,21 +41,28 @@ impl Channel for ClientChannel {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        call(&self.network, self.client, peer.endpoint, Kind::Client, request, timeout).await
-    }
-
-    async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        call(&self.network, self.client, peer.endpoint, Kind::Encoded, request, timeout).await
+        call(&self.network, self.client, peer.endpoint, request, timeout).await
     }
 }
 
 /// Sends a request of `from` and waits for the answer.
-pub(super) async fn call<Response: DeserializeOwned>(
+pub(super) async fn call(
+    network: &Arc<SimNetwork>,
+    from: Party,
+    to: EndpointKey,
+    request: ClientRequest,
+    timeout: Duration,
+) -> Result<ClientResponse, CallError> {
+    match request {
+        ClientRequest::Encoded(content) => {
+            let response = exchange(network, from, to, Kind::Encoded, content, timeout).await;
+            response.map(ClientResponse::Encoded)
+        }
+        other => exchange(network, from, to, Kind::Client, other, timeout).await,
+    }
+}
+
+async fn exchange<Response: DeserializeOwned>(
     network: &Arc<SimNetwork>,
     from: Party,
     to: EndpointKey,

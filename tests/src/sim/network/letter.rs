@@ -21,7 +21,7 @@ pub(crate) enum Kind {
     Client,
     /// Of a process that asks to become a node.
     Join,
-    /// A request of the open set.
+    /// The content of an encoded request.
     Encoded,
 }
 

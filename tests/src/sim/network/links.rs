@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::progress::Progress;
-use aspen_core::request::{EncodedRequest, EncodedResponse};
+use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::{
     ClientRequest, ClientResponse, ClusterId, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
     codec, runtime,
 };
-use aspen_net::{CallError, ClusterUnknown, Cookie, Grant, JoinError, NetMetrics, PeerAddress};
+use aspen_net::{
+    CallError, ClusterUnknown, Cookie, Grant, JoinError, NetMetrics, PeerAddress, RateLimited,
+};
 use aspen_node::compose::Links;
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -59,18 +61,7 @@ impl Links for SimLinks {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        call(&self.network, Party::Node(self.node), peer.endpoint, Kind::Client, request, timeout)
-            .await
-    }
-
-    async fn request(
-        &self,
-        peer: &PeerAddress,
-        request: EncodedRequest,
-        timeout: Duration,
-    ) -> Result<EncodedResponse, CallError> {
-        call(&self.network, Party::Node(self.node), peer.endpoint, Kind::Encoded, request, timeout)
-            .await
+        call(&self.network, Party::Node(self.node), peer.endpoint, request, timeout).await
     }
 
     async fn join(
@@ -81,8 +72,8 @@ impl Links for SimLinks {
     ) -> Result<JoinReply, JoinError> {
         let refused = || JoinError::Unreachable("connection refused".to_owned());
         let node = self.network.node_of(peer.endpoint).ok_or_else(refused)?;
-        let bytes =
-            codec::encode(&request).map_err(|error| JoinError::Failed(error.to_string()))?;
+        let bytes = codec::encode(&(&request, &request.options))
+            .map_err(|error| JoinError::Failed(error.to_string()))?;
         let answer = self.network.send(
             Party::Node(self.node),
             node,
@@ -106,5 +97,23 @@ impl Links for SimLinks {
 
     fn metrics(&self) -> NetMetrics {
         NetMetrics::default()
+    }
+
+    fn look_also_at(&self, _: &[PeerAddress]) {}
+
+    fn named_grant(&self, _: &TicketRecord) -> Option<Grant> {
+        None
+    }
+
+    fn cookie_report(&self) -> Option<CookieReport> {
+        None
+    }
+
+    fn is_relayed(&self, _: NodeId) -> bool {
+        false
+    }
+
+    fn rate_limited(&self) -> RateLimited {
+        RateLimited::default()
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use aspen_core::{
-    Caller, ClientRequest, JoinRequest, NodeId, PeerHandler, PeerRejection, PeerRequest,
-    RequestHandler, Rights, codec, runtime,
+    Caller, ClientRequest, JoinOptions, JoinRequest, NodeId, PeerHandler, PeerRejection,
+    PeerRequest, RequestHandler, Rights, codec, runtime,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -142,16 +142,17 @@ async fn observed(
 }
 
 async fn answer_join(handlers: Handlers, delivery: Delivery) {
-    if let Ok(request) = decode::<JoinRequest>(&delivery) {
-        let answer = handlers.requests.join(request).await;
+    if let Ok((request, options)) = decode::<(JoinRequest, JoinOptions)>(&delivery) {
+        let answer = handlers.requests.join(JoinRequest { options, ..request }).await;
         reply(delivery, &answer);
     }
 }
 
 async fn answer_encoded(handlers: Handlers, delivery: Delivery) {
     if let Ok(request) = decode(&delivery) {
-        let answer = handlers.requests.handle_encoded(caller(delivery.from), request).await;
-        reply(delivery, &answer);
+        let batch = vec![ClientRequest::Encoded(request)];
+        let answer = handlers.requests.handle(caller(delivery.from), batch).await.remove(0);
+        reply(delivery, &answer.into_encoded());
     }
 }
 

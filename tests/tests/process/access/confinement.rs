@@ -192,7 +192,7 @@ async fn process_random_requests_stay_in_the_scope_and_planted_holes_are_caught(
 async fn process_shared_state_is_out_of_a_scoped_tickets_reach() {
     let world = World::start().await;
     let requests = world.populate(0).await;
-    // Zeros of some length encode every request of the open set. Only `QueuePolls` and
+    // Zeros of some length encode every encoded request. Only `QueuePolls` and
     // `GetLeader` are allowed, and those of `check_snapshot_requests`.
     for (id, len) in (1..45u8)
         .filter(|id| ![12, 27, 39, 40].contains(id))
@@ -200,8 +200,7 @@ async fn process_shared_state_is_out_of_a_scoped_tickets_reach() {
     {
         let request: EncodedRequest =
             codec::decode(&[vec![id, len], vec![0; len.into()]].concat()).unwrap();
-        let error =
-            world.scoped.0.request(&world.scoped.1, request, PATIENCE).await.unwrap().unwrap_err();
+        let error = world.scoped.call(request.into()).await.into_encoded().unwrap_err();
         assert!(
             error.kind() == ErrorKind::Denied
                 || error.is_unsupported()

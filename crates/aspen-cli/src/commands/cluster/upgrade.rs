@@ -58,9 +58,7 @@ pub(crate) fn summary(status: &UpgradeStatus) -> String {
             .to_owned();
     }
     if !status.waiting_for.is_empty() {
-        // 0.1.0 cannot read what later versions write, whatever is enabled.
-        let to = if status.enabled.is_empty() { " to 0.1.1" } else { "" };
-        return format!("the upgrade is in progress; nodes can still be downgraded{to}");
+        return "the upgrade is in progress; nodes can still be downgraded".to_owned();
     }
     let automatic = status.finishes_at_ms.map_or_else(String::new, |at_ms| {
         let at = UNIX_EPOCH + Duration::from_secs((at_ms / 1_000).min(TIME_S_MAX));
@@ -80,7 +78,6 @@ fn capabilities(member: &MemberBuild) -> Capabilities {
 fn row(member: &MemberBuild) -> Vec<String> {
     let version = match &member.build {
         Some(build) => with_commit(&build.version, build.commit.as_deref()),
-        None if member.is_online => "0.1.1 or older".to_owned(),
         None => "?".to_owned(),
     };
     let (node, state) = (member.node.to_string(), member_state(member).to_owned());

@@ -6,8 +6,8 @@ use std::time::Duration;
 use aspen_core::request::sql::{SqlPage, SqlStatement};
 use aspen_core::request::{EncodedRequest, decode_response};
 use aspen_core::{
-    ClientRequest, ClientResponse, GroupId, InvalidRequest, ReadError,
-    SqlError, SqlReply, SqlRequest,
+    ClientRequest, ClientResponse, GroupId, InvalidRequest, ReadError, SqlError, SqlReply,
+    SqlRequest,
 };
 use aspen_net::{CallError, PeerAddress};
 
@@ -62,7 +62,7 @@ impl<'a> AllShardsCall<'a> {
                 None => self.attempts.next().await.ok_or_else(|| self.expired())?,
             };
             let timeout = self.attempts.remaining();
-            let call = self.shared.channel.request(&peer, request.clone(), timeout);
+            let call = self.shared.channel.call(&peer, request.clone().into(), timeout);
             let response = self.attempts.progress().scope(call).await;
             match response.map(decode_response::<SqlStatement>) {
                 Ok(Ok(Ok(mut page))) => {
@@ -114,5 +114,4 @@ impl<'a> AllShardsCall<'a> {
             }
         }
     }
-
 }

@@ -546,7 +546,10 @@ fn peer_and_join_messages() {
     golden(PeerRejection::NotMember("n".to_owned()), "02 01 6e");
     golden(PeerRejection::Unavailable("u".to_owned()), "03 01 75");
     let cluster = ClusterId::new([0xaa; 16]);
-    golden(JoinRequest { node: node(), cluster: None }, &node_hex("", "00"));
+    golden(
+        JoinRequest { node: node(), cluster: None, options: Default::default() },
+        &node_hex("", "00"),
+    );
     let id = "aa".repeat(16);
     let welcome = JoinReply::Welcome { cluster, nodes: vec![node()] };
     golden(welcome, &node_hex(&format!("00 {id} 01"), ""));

@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use super::{MemoryStore, refused, transaction};
 use crate::access::KeySet;
 use crate::request::commit::TransactionEnd;
-use crate::{ShardId, Revision, KeyRange, 
-    Access, CommitReply, CommitStep, LoadStep, LockHeld, PartState, Participant, PartsReply,
-    PartsRequest, Pins, ReadConflict, ReadError, Reply, TransactionId, Validation, WriteError,
-    runtime,
+use crate::{
+    Access, CommitReply, CommitStep, KeyRange, LoadStep, LockHeld, PartState, Participant,
+    PartsReply, PartsRequest, Pins, ReadConflict, ReadError, Reply, Revision, ShardId,
+    TransactionId, Validation, WriteError, runtime,
 };
 
 impl MemoryStore {

@@ -60,7 +60,7 @@ fn a_request_that_fails_is_counted_by_its_error() {
 fn a_request_that_its_caller_gives_up_is_an_error() {
     let metrics = RequestMetrics::default();
     let request = ClientRequest::Control(ControlRequest::Status);
-    metrics.record_timeout((&request).into(), Duration::from_secs(3));
+    metrics.record_timeout(super::RequestLabel::of(&request).unwrap(), Duration::from_secs(3));
     let errors: Vec<_> = metrics.errors().filter(|(.., count)| *count > 0).collect();
     assert_eq!(errors, vec![("control", "timeout", 1)]);
     let failed = metrics.durations().find(|(.., counts)| counts.count() > 0).unwrap();

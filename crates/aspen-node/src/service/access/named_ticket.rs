@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::access::TicketHandler;
+use aspen_core::request::RequestError;
 use aspen_core::request::access::IssueTicket;
-use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, ControlRequest, EndpointKey, ErrorKind, JoinReply,
-    JoinRequest, ReadError, RequestHandler, TicketId, runtime,
+    JoinRequest, RequestHandler, TicketId, runtime,
 };
 use async_trait::async_trait;
 
 use super::scope::{Afterwards, Reservation, Scope, commit_wait};
 use crate::registry::Registry;
 use crate::registry::freshness::TRUSTED_FOR;
+use crate::service::Service;
 use crate::service::refusal::Refusal;
-use crate::service::{Service, requests};
 
 /// How soon an idle connection or a waiting watch notices a revocation.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -130,7 +130,7 @@ impl RequestHandler for NamedTicket {
         {
             Box::pin(runtime::sleep(wait)).await;
         }
-        let mut responses = self.service.handle_as(&self.who, self.tagged(caller), requests).await;
+        let mut responses = self.service.handle_as(Some(self), self.tagged(caller), requests).await;
         for (position, exception) in exceptions {
             match (exception, &self.scope, responses.get_mut(position)) {
                 (Err(refusal), ..) => responses.insert(position.min(responses.len()), refusal),
@@ -139,16 +139,6 @@ impl RequestHandler for NamedTicket {
             }
         }
         responses
-    }
-
-    async fn handle_encoded(&self, caller: Caller, request: EncodedRequest) -> EncodedResponse {
-        self.check().await?;
-        let mut reservation = self.reservation();
-        reservation
-            .as_mut()
-            .map_or(Ok(()), |it| it.add_read(None))
-            .map_err(ReadError::Overloaded)?;
-        requests::dispatch(&self.service, Some(self), self.tagged(caller), request).await
     }
 
     async fn join(&self, _: JoinRequest) -> JoinReply {

@@ -63,6 +63,8 @@ fn needed(request: &ClientRequest) -> Rights {
         // A write to the meta group changes the cluster: it holds the registry.
         ClientRequest::Propose { group, .. } if *group == GroupId::META => Rights::Admin,
         ClientRequest::Propose { command, .. } => needed_by_command(command),
+        // Its dispatch checks the rights of its type. No type needs more than this.
+        ClientRequest::Encoded(_) => Rights::Admin,
         ClientRequest::Control(request) => needed_by_control(request),
         ClientRequest::Lease { request, .. } => match request {
             LeaseRequest::TimeToLive { .. }

@@ -1,7 +1,7 @@
 //! Enforcement of a ticket's prefixes. Every request of a scoped ticket passes through here.
 //!
-//! The matches on requests have no wildcard that allows anything, and requests of the open set
-//! must implement [`Touches`], so a new kind of request does not compile until it is classified.
+//! The matches on requests have no wildcard that allows anything, and encoded requests must
+//! implement [`Touches`], so a new kind of request does not compile until it is classified.
 //!
 //! Shards store no owners. Instead, the ids of sessions and transactions are tagged with the
 //! ticket's id on their way in, and leases must have ids from the scope's own block.
@@ -99,6 +99,8 @@ impl Scope {
             ClientRequest::Sql { .. } | ClientRequest::SqlAllShards { .. } => {
                 Err(self.excludes("SQL"))
             }
+            // Its dispatch decodes it, and calls `check_target`.
+            ClientRequest::Encoded(_) => Ok(()),
             // Clients need these to route their requests.
             ClientRequest::Control(ControlRequest::Status) => return Ok(Some(Afterwards::Status)),
             ClientRequest::Control(ControlRequest::Shards | ControlRequest::ShardEras) => Ok(()),

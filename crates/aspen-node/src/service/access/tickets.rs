@@ -104,7 +104,7 @@ fn text(core: &Core, caller: Caller, record: &TicketRecord) -> Result<String> {
     if caller.expires_ms.unwrap_or(u64::MAX) < record.expires_ms.unwrap_or(u64::MAX) {
         return Err(RequestError::new(ErrorKind::Denied, "that ticket outlasts the one in use"));
     }
-    let no_network = || RequestError::not_carried("Links::named_grant");
+    let no_network = || RequestError::invalid("this node has no network, so it issues no tickets");
     let grant = Some(core.links.named_grant(record).ok_or_else(no_network)?);
     let peers = core.directory.ticket_peers(core.node);
     Ok(Ticket { cluster: core.cluster, peers, grant }.to_string())

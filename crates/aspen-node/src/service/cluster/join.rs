@@ -34,10 +34,11 @@ pub(crate) enum Denial {
 }
 
 /// Registers a node, redirects it to the leader, or refuses it.
-pub(crate) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptions) -> JoinReply {
+pub(crate) async fn admit(core: &Core, request: JoinRequest) -> JoinReply {
     if let Some(refusal) = refuse_foreign(core.cluster, &request) {
         return JoinReply::Refused(refusal);
     }
+    let options = &request.options;
     if !core.meta().hears_majority() && !options.has_empty_log() {
         core.directory.add_contacts([PeerAddress::from(&request.node)]);
     }

@@ -14,7 +14,7 @@ use aspen_core::{
     SqlRequest, WriteError, runtime,
 };
 use aspen_layers::Namespace;
-use aspen_layers::sql::{SqlCursor, };
+use aspen_layers::sql::SqlCursor;
 use aspen_sharding::ShardedStore;
 use aspen_storage::{QueriedShards, QueryAccess, ShardedSql};
 use async_trait::async_trait;

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use aspen_core::request::RequestError;
 use aspen_core::request::backup::{
-    BackupJob, GetAgedTtls, GetBackupJob, GetGrantedTtls,
-    GetRestoringGroups,
+    BackupJob, GetAgedTtls, GetBackupJob, GetGrantedTtls, GetRestoringGroups,
 };
-use aspen_core::{Caller, ErrorKind, GroupId, NodeId, };
+use aspen_core::{Caller, ErrorKind, GroupId, NodeId};
 
 use super::damage;
 use super::not_here;

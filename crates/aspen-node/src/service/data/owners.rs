@@ -130,7 +130,8 @@ fn moved(topology: &Topology, request: &ClientRequest) -> Result<(), Moved> {
         | ClientRequest::Lease { .. }
         | ClientRequest::Sql { .. }
         | ClientRequest::SqlAllShards { .. }
-        | ClientRequest::Parts { .. } => Ok(()),
+        | ClientRequest::Parts { .. }
+        | ClientRequest::Encoded(_) => Ok(()),
     }
 }
 

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use aspen_core::access::KeySet;
 use aspen_core::request::commit::TransactionEnd;
-use aspen_core::{TransactionId, PartsRequest, PartsReply, LoadStep, 
+use aspen_core::{
     CommitReply, CommitStep, Key, KeyRange, KeyValueStore, LeaseGrant, LeaseId, LeaseRevocation,
-    LeaseStatus, Leases, MemoryStore, Operation, Participant, Pins, ReadConflict, ReadError,
-    ReadReply, ReadRequest, Rejection, Revision, ScanPage, ScanRequest, ShardId,
-    TransactionOutcome, Validation, Value, WriteCommand, WriteError, runtime,
+    LeaseStatus, Leases, LoadStep, MemoryStore, Operation, Participant, PartsReply, PartsRequest,
+    Pins, ReadConflict, ReadError, ReadReply, ReadRequest, Rejection, Revision, ScanPage,
+    ScanRequest, ShardId, TransactionId, TransactionOutcome, Validation, Value, WriteCommand,
+    WriteError, runtime,
 };
 use aspen_sharding::ShardedStore;
 use aspen_txn::CrossShardStore;

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use aspen_core::access::KeySet;
 use aspen_core::request::commit::TransactionEnd;
-use aspen_core::{Pins, LoadStep, Revision, KeyRange, 
-    CommitReply, CommitStep, Consistency, KeyValueStore, LockHeld, Participant, PartsReply,
-    PartsRequest, ReadConflict, ReadError, ReadReply, ReadRequest, Rejection, Reply, Resolution,
-    ScanPage, ScanRequest, ShardId, Transaction, TransactionId, TransactionOutcome, Validation,
-    Watch, WatchError, WatchRequest, WatchStream, WriteCommand, WriteError, WriteFailure, runtime,
+use aspen_core::{
+    CommitReply, CommitStep, Consistency, KeyRange, KeyValueStore, LoadStep, LockHeld, Participant,
+    PartsReply, PartsRequest, Pins, ReadConflict, ReadError, ReadReply, ReadRequest, Rejection,
+    Reply, Resolution, Revision, ScanPage, ScanRequest, ShardId, Transaction, TransactionId,
+    TransactionOutcome, Validation, Watch, WatchError, WatchRequest, WatchStream, WriteCommand,
+    WriteError, WriteFailure, runtime,
 };
 use async_trait::async_trait;
 use parking_lot::Mutex;

@@ -40,8 +40,7 @@ fn only_a_large_transaction_gets_a_longer_lock_timeout() {
 
 #[test]
 fn a_large_commit_renews_its_locks_while_every_shard_accepts_that() {
-    for (bytes, refuses_hints, renewals) in [(5_000, false, 15), (5_000, true, 1), (10, false, 0)]
-    {
+    for (bytes, refuses_hints, renewals) in [(5_000, false, 15), (5_000, true, 1), (10, false, 0)] {
         in_virtual_time(async move {
             let Metered { shards, keys, .. } = Metered::new(2);
             for shard in &shards {

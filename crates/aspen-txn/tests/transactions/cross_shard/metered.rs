@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::turn::{Claim, ClaimGuard, Grant, Turns};
 use aspen_core::access::KeySet;
 use aspen_core::request::commit::TransactionEnd;
-use aspen_core::{PartsRequest, PartsReply, Pins, LoadStep, 
-    CommitReply, CommitStep, Consistency, Key, KeyRange, KeyValueStore, MemoryStore, Participant,
-    ReadConflict, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, ShardId,
-    Transaction, TransactionId, TransactionOutcome, Validation, WriteCommand, WriteError, runtime,
+use aspen_core::turn::{Claim, ClaimGuard, Grant, Turns};
+use aspen_core::{
+    CommitReply, CommitStep, Consistency, Key, KeyRange, KeyValueStore, LoadStep, MemoryStore,
+    Participant, PartsReply, PartsRequest, Pins, ReadConflict, ReadError, ReadReply, ReadRequest,
+    Revision, ScanPage, ScanRequest, ShardId, Transaction, TransactionId, TransactionOutcome,
+    Validation, WriteCommand, WriteError, runtime,
 };
 use aspen_txn::{CrossShardStore, Database};
 use async_trait::async_trait;

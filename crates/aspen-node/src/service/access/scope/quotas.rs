@@ -105,7 +105,10 @@ impl Reservation<'_> {
                 let added = self.add_waiting(Some(*group), Resource::KeepAlives);
                 return added.map_err(Refusal::Overloaded);
             }
-            _ => return self.add_read(request.group()).map_err(Refusal::Overloaded),
+            _ => {
+                let added = self.add_waiting(request.group(), Resource::Reads);
+                return added.map_err(Refusal::Overloaded);
+            }
         };
         let limit = quota(self.core.host.options().operations_in_flight_max);
         if !self.take(Some(id), Resource::Writes, 1, || limit) {
@@ -121,10 +124,6 @@ impl Reservation<'_> {
             Some(group) => Box::pin(self.add_leases(&group, leases)).await,
             None => Ok(()),
         }
-    }
-
-    pub(in crate::service) fn add_read(&mut self, group: Option<GroupId>) -> Result<(), String> {
-        self.add_waiting(group, Resource::Reads)
     }
 
     fn add_waiting(&mut self, group: Option<GroupId>, resource: Resource) -> Result<(), String> {

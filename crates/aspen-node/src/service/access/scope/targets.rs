@@ -1,4 +1,4 @@
-//! The declaration of what each request of the open set touches.
+//! The declaration of what each encoded request touches.
 
 use std::fmt;
 
@@ -60,7 +60,7 @@ targets! {
     access::ListTickets, access::GetCookies, backup::GetRestoringGroups, backup::GetGrantedTtls,
     etcd::HasEtcdKeyspace, etcd::CreateEtcdKeyspace, etcd::ProposeEtcd, etcd::GetEtcdAlarms,
     etcd::SwapEtcdAuth, integrity::VerifyGroup, integrity::GetIntegrity,
-    integrity::GetReplicasWithoutRuns, replication::SetVoting,
+    replication::SetVoting,
     replication::SetReplication, replication::GetReplication, upgrade::GetBuildInfo,
     upgrade::GetUpgradeStatus, upgrade::FinishUpgrade, upgrade::RequireCapabilities,
     health::GetAilments, growth::GetLatencies, growth::GetSpace, growth::SetGrowth,
