@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use aspen_core::access::quota;
-use aspen_core::capability::Capability;
 use aspen_core::{
     Access, ClientId, ClientRequest, Command, CommitStep, GroupId, InvalidRequest, LeaseId,
-    Operation, RANGE_LOCKS_MAX, ShardId, Span, Transaction, runtime,
+    Operation, ShardId, Span, Transaction, runtime,
 };
 use aspen_sharding::Router;
 
@@ -64,10 +62,7 @@ impl Scope {
             Command::GrantLease { lease, .. }
             | Command::RevokeLease { lease }
             | Command::PinRevision { lease, .. } => self.check_lease(*lease),
-            Command::Commit(step) => {
-                let router = router(registry, group)?;
-                check_ranges(registry, step).and_then(|()| self.confine_step(group, router, step))
-            }
+            Command::Commit(step) => self.confine_step(group, router(registry, group)?, step),
             Command::Compact { .. } | Command::ExpireLeases { .. } | Command::Load(_) => {
                 Err(self.excludes("commands that affect a whole shard"))
             }
@@ -128,21 +123,6 @@ impl Scope {
             return Err("the transaction's id is reserved; generate another".to_owned());
         }
         is_resolvable.then_some(()).ok_or_else(|| "the transaction names the wrong shards".into())
-    }
-}
-
-/// Applies the quota of ranges while shards still count each one. They admit a ticket's first
-/// transaction whatever its size.
-fn check_ranges(registry: &Registry, step: &CommitStep) -> Verdict {
-    match step {
-        CommitStep::Prepare { transaction, .. }
-            if !registry.enabled.contains(Capability::RANGE_LOCKS) =>
-        {
-            let (name, ranges) = ("a ticket's quota of RANGE_LOCKS_MAX", transaction.range_count());
-            InvalidRequest::check_limit(name, quota(RANGE_LOCKS_MAX), ranges)
-                .map_err(|error| format!("{error}; more ranges need the finished upgrade to 0.1.5"))
-        }
-        _ => Ok(()),
     }
 }
 
