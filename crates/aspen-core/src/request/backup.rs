@@ -2,58 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::codec::bounded::bounded_by;
-use crate::{GroupId, KEEP_ALIVE_LEASES_MAX, KeyRange, LeaseId, NodeId, Revision, Rights, ShardId};
+use crate::{GroupId, KEEP_ALIVE_LEASES_MAX, LeaseId, NodeId, Revision};
 
 bounded_by!(leases_bound, KEEP_ALIVE_LEASES_MAX);
-
-/// Asks a node for a revision of each shard of a range that together are one consistent state.
-///
-/// On busy shards that takes a brief lock, which a read-only ticket cannot take itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GetConsistentRevisions {
-    /// Any group of the shards that the caller reads. The response is `None` if the node knows
-    /// other shards, before or after a resize.
-    pub group: GroupId,
-    /// The keys.
-    pub range: KeyRange,
-}
-
-impl Request for GetConsistentRevisions {
-    type Response = Option<Vec<(ShardId, Revision)>>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(7),
-        label: "consistent_revisions",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// Asks for the groups that are closed to writes by a running or interrupted restore. Groups
 /// without a reachable leader are left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetRestoringGroups;
-
-impl Request for GetRestoringGroups {
-    type Response = Vec<GroupId>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(8),
-        label: "restoring_groups",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// Asks for the TTLs of leases in milliseconds, also of those that have ended. It needs no leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,21 +24,6 @@ pub struct GetGrantedTtls {
     pub revision: Revision,
 }
 
-impl Request for GetGrantedTtls {
-    type Response = Vec<Option<u64>>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(9),
-        label: "granted_ttls",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
-}
-
 /// Asks a group's leader for [`crate::Leases::aged_ttls`], also while the shard is closed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetAgedTtls {
@@ -92,39 +34,9 @@ pub struct GetAgedTtls {
     pub leases: Vec<LeaseId>,
 }
 
-impl Request for GetAgedTtls {
-    type Response = Vec<Option<u64>>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(41),
-        label: "aged_ttls",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        Some(self.group)
-    }
-}
-
 /// Asks for the state of the cluster's backup job; `None` if no reachable node has a destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetBackupJob;
-
-impl Request for GetBackupJob {
-    type Response = Option<BackupJob>;
-    const SPEC: RequestSpec = RequestSpec {
-        id: RequestId(32),
-        label: "backup_job",
-        rights: Rights::Read,
-        batch: BatchClass::Alone,
-        capability: None,
-    };
-
-    fn leader_of(&self) -> Option<GroupId> {
-        None
-    }
-}
 
 /// The state of the cluster's backup job, as its node last reported it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,117 +3,85 @@
 use std::io;
 
 use aspen_core::progress::Progress;
-use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::trace::TraceContext;
 use aspen_core::{ClientRequest, ClientResponse, GroupId};
-use iroh::endpoint::{Connection, ReadError};
+use iroh::endpoint::Connection;
 use irpc::RpcMessage;
 
 use crate::CallError;
-use crate::connection::close::ResetCode;
 use crate::connection::dial::DialError;
 use crate::connection::send_queue::{SMALL_BYTES_MAX, SendQueue};
 use crate::connection::transfer::{self, Responses, SendError};
 use crate::protocol::{
-    BatchCall, ClientService, EncodedCall, MixedCall, MixedEncodedCall, Numbered, Protocol,
-    TracedCall,
+    BatchCall, ClientService, EncodedCall, MixedCall, MixedEncodedCall, Numbered, TracedCall,
 };
 
-/// A kind of request that travels in batches.
-pub(crate) trait Batched: Sized + Send + 'static {
-    type Response: RpcMessage;
-
-    /// Returns the message for a batch. A traced batch has one request.
-    fn message(requests: Vec<Self>, trace: Option<TraceContext>) -> ClientService;
-
-    /// Returns the message for a batch with requests to several groups.
-    fn mixed_message(requests: Vec<Self>) -> ClientService;
-
-    /// Returns the group that the request waits for.
-    fn target(&self) -> Option<GroupId>;
-
-    /// Returns the response that stands for a node that could not decode the batch, if any does.
-    fn undecodable() -> Option<Self::Response>;
+/// Returns the group that a request waits for.
+pub(crate) fn target(request: &ClientRequest) -> Option<GroupId> {
+    match request {
+        ClientRequest::Encoded(request) => request.group(),
+        other => other.group(),
+    }
 }
 
-impl Batched for ClientRequest {
-    type Response = ClientResponse;
-
-    fn message(mut requests: Vec<Self>, trace: Option<TraceContext>) -> ClientService {
-        if let Some(trace) = trace
-            && let Some(request) = requests.pop()
-        {
-            return ClientService::Traced(TracedCall(trace, Box::new(request)));
+/// Returns the message for a batch. A traced batch has one request. Encoded requests have lanes of
+/// their own; one among other requests would fail to serialize.
+fn message(
+    mut requests: Vec<ClientRequest>,
+    trace: Option<TraceContext>,
+    is_mixed: bool,
+) -> ClientService {
+    if requests.iter().all(|request| matches!(request, ClientRequest::Encoded(_))) {
+        let content = |request| match request {
+            ClientRequest::Encoded(content) => Some(content),
+            _ => None,
+        };
+        let contents = requests.into_iter().filter_map(content).collect();
+        if is_mixed {
+            return ClientService::MixedEncoded(MixedEncodedCall(contents));
         }
-        ClientService::Batch(BatchCall(requests))
+        return ClientService::Encoded(EncodedCall(trace, contents));
     }
-
-    fn mixed_message(requests: Vec<Self>) -> ClientService {
-        ClientService::Mixed(MixedCall(requests))
+    if is_mixed {
+        return ClientService::Mixed(MixedCall(requests));
     }
-
-    fn target(&self) -> Option<GroupId> {
-        self.group()
+    if let Some(trace) = trace
+        && let Some(request) = requests.pop()
+    {
+        return ClientService::Traced(TracedCall(trace, Box::new(request)));
     }
-
-    fn undecodable() -> Option<ClientResponse> {
-        None
-    }
-}
-
-impl Batched for EncodedRequest {
-    type Response = EncodedResponse;
-
-    fn message(requests: Vec<Self>, trace: Option<TraceContext>) -> ClientService {
-        ClientService::Encoded(EncodedCall(trace, requests))
-    }
-
-    fn mixed_message(requests: Vec<Self>) -> ClientService {
-        ClientService::MixedEncoded(MixedEncodedCall(requests))
-    }
-
-    fn target(&self) -> Option<GroupId> {
-        self.group()
-    }
-
-    /// Versions before 0.1.2 do not know the message.
-    fn undecodable() -> Option<EncodedResponse> {
-        Some(Err(RequestError::unsupported()))
-    }
+    ClientService::Batch(BatchCall(requests))
 }
 
 /// Sends a batch of about `bytes` bytes, and passes each response with its position to `deliver`.
-pub(crate) async fn exchange<R: Batched>(
+pub(crate) async fn exchange(
     connection: &Connection,
     queue: &SendQueue,
-    (requests, bytes): (Vec<R>, usize),
+    (requests, bytes): (Vec<ClientRequest>, usize),
     trace: Option<TraceContext>,
     progress: &Progress,
-    mut deliver: impl FnMut(usize, R::Response),
+    mut deliver: impl FnMut(usize, ClientResponse),
 ) -> Result<(), CallError> {
     let (count, mut received) = (requests.len(), 0);
-    let is_mixed = requests.windows(2).any(|pair| pair[0].target() != pair[1].target())
-        && connection.alpn() == Protocol::Client.alpn();
-    let message = if is_mixed { R::mixed_message(requests) } else { R::message(requests, trace) };
+    let is_mixed = requests.windows(2).any(|pair| target(&pair[0]) != target(&pair[1]));
+    let message = message(requests, trace, is_mixed);
+    let is_encoded = matches!(message, ClientService::Encoded(_) | ClientService::MixedEncoded(_));
     let failed = |error| send_failed(connection, &error);
     let message = transfer::encode(message, bytes).map_err(failed)?;
     let place = (message.len() > SMALL_BYTES_MAX).then(|| queue.enter(None, message.len()));
     let mut stream = transfer::send(connection, message, place, progress).await.map_err(failed)?;
     while received < count {
         let first = (!is_mixed).then_some(received);
-        match receive(&mut stream, first, &mut deliver).await {
-            Ok(responses) => received += responses,
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(too_few_responses());
-            }
-            Err(error) => {
-                for position in received..count {
-                    let refusal = R::undecodable().filter(|_| !is_mixed && is_undecodable(&error));
-                    deliver(position, refusal.ok_or_else(|| lost_connection(connection, &error))?);
-                }
-                break;
-            }
-        }
+        let responses = if is_encoded {
+            let mut wrap = |position, content| deliver(position, ClientResponse::Encoded(content));
+            receive(&mut stream, first, &mut wrap).await
+        } else {
+            receive(&mut stream, first, &mut deliver).await
+        };
+        received += responses.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => too_few_responses(),
+            _ => lost_connection(connection, &error),
+        })?;
     }
     stream.finish();
     Ok(())
@@ -138,12 +106,6 @@ async fn receive<T: RpcMessage>(
         deliver(usize::try_from(number).unwrap_or(usize::MAX), content);
     }
     Ok(count)
-}
-
-/// Returns whether the node reset the stream without handling its requests.
-fn is_undecodable(error: &io::Error) -> bool {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<ReadError>());
-    cause == Some(&ReadError::Reset(ResetCode::Undecodable.into()))
 }
 
 fn send_failed(connection: &Connection, error: &SendError) -> CallError {

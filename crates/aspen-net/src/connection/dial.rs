@@ -14,7 +14,6 @@ use iroh::endpoint::{
 };
 use iroh::{Endpoint, EndpointAddr, EndpointId, RelayUrl, TransportAddr, Watcher};
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 
 use crate::access::hello::{Credential, Hello, Identity, say_hello};
 use crate::access::members::Members;
@@ -30,8 +29,8 @@ use crate::connection::standby::Standby;
 use crate::protocol::Protocol;
 use crate::{ADDRESSES_PER_PEER_MAX, CallError, NetTimings, PeerAddress};
 
-/// How many handshakes one attempt tries when another process answers instead of the peer, as nodes
-/// up to 0.1.3 do (see [`addressee`]). The peer itself may win the next race.
+/// How many handshakes one attempt tries when a process answers that does not know [`addressee`].
+/// The peer itself may win the next race.
 const HANDSHAKES_PER_ATTEMPT_MAX: usize = 4;
 
 /// How many attempts of one dial run at a time.
@@ -155,7 +154,6 @@ impl Dialer {
         if self.overrides_relays
             && earlier_attempts == 1
             && let Some(relay) = relay_of(&peer)
-            && accepts_connections(&relay).await
         {
             address = address.with_relay_url(relay);
         }
@@ -179,7 +177,8 @@ impl Dialer {
         }
         let tried = self.tried(&peer);
         Err(DialError::Unreachable(format!(
-            "the handshake failed at {tried}; another node may have taken over an address"
+            "the handshake failed at {tried}; another node may have taken over an address, or the \
+             node's version is too old"
         )))
     }
 
@@ -242,11 +241,9 @@ impl Dialer {
         address: EndpointAddr,
         protocol: Protocol,
     ) -> Result<Connection, ConnectError> {
-        let fallback = protocol.fallback().map(|earlier| earlier.alpn().to_vec());
-        let options =
-            ConnectOptions::new().with_transport_config(self.config.clone()).with_additional_alpns(
-                fallback.into_iter().chain([addressee::alpn(address.id)]).collect(),
-            );
+        let options = ConnectOptions::new()
+            .with_transport_config(self.config.clone())
+            .with_additional_alpns(vec![addressee::alpn(address.id)]);
         let connecting = endpoint.connect_with_opts(address, protocol.alpn(), options).await?;
         Ok(connecting.await?)
     }
@@ -309,15 +306,6 @@ impl Dialer {
 /// Returns the relay that a peer names.
 pub(crate) fn relay_of(peer: &PeerAddress) -> Option<RelayUrl> {
     parse_relay_url(&peer.relay()?).ok()
-}
-
-/// Checks a relay before iroh learns of it: packets for an unreachable relay fill a queue, and then
-/// hold up those for all other relays.
-async fn accepts_connections(relay: &RelayUrl) -> bool {
-    let Some((host, port)) = relay.host_str().zip(relay.port_or_known_default()) else {
-        return false;
-    };
-    TcpStream::connect(format!("{host}:{port}")).await.is_ok()
 }
 
 fn is_timeout(error: &ConnectError) -> bool {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{ClusterId, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, runtime};
+use aspen_core::{ClusterId, JoinReply, JoinRequest, NodeId, NodeRecord, runtime};
 use aspen_net::{JoinError, PeerAddress};
 
 use crate::compose::{Entry, Links};
@@ -79,9 +79,9 @@ pub async fn ask_to_join(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<Entry, JoinFailure> {
-    let request = JoinRequest { node: links.record(), cluster: Some(cluster) };
+    let request = JoinRequest::new(links.record(), Some(cluster));
     let find_peers = || std::future::ready(peers.to_vec());
-    join_through(links, find_peers, &request, &JoinOptions::current(), timeout).await
+    join_through(links, find_peers, &request, timeout).await
 }
 
 /// Like [`ask_to_join`], but looks for the peers before each attempt.
@@ -89,12 +89,11 @@ pub(crate) async fn join_through<F: Future<Output = Vec<PeerAddress>>>(
     links: &dyn Links,
     find_peers: impl Fn() -> F,
     request: &JoinRequest,
-    options: &JoinOptions,
     timeout: Duration,
 ) -> Result<Entry, JoinFailure> {
     let (mut backoff, deadline) = (runtime::Backoff::new(100, 2_000), runtime::now() + timeout);
     loop {
-        let last = match ask_any(links, &find_peers().await, request, options).await {
+        let last = match ask_any(links, &find_peers().await, request).await {
             JoinAnswer::Welcome { cluster, nodes } => return Ok(Entry { cluster, nodes }),
             JoinAnswer::Refused(refusal) => return Err(JoinFailure::Refused(refusal)),
             JoinAnswer::NotNow(cause) => cause,
@@ -111,11 +110,10 @@ pub(crate) async fn ask_any(
     links: &dyn Links,
     peers: &[PeerAddress],
     request: &JoinRequest,
-    options: &JoinOptions,
 ) -> JoinAnswer {
     let mut causes = Vec::new();
     for peer in peers {
-        match ask(links, peer, request, options).await {
+        match ask(links, peer, request).await {
             JoinAnswer::NotNow(cause) if causes.contains(&cause) => {}
             JoinAnswer::NotNow(cause) => causes.push(cause),
             decided => return decided,
@@ -128,15 +126,10 @@ pub(crate) async fn ask_any(
 }
 
 /// Asks one peer, and follows its redirects.
-async fn ask(
-    links: &dyn Links,
-    peer: &PeerAddress,
-    request: &JoinRequest,
-    options: &JoinOptions,
-) -> JoinAnswer {
+async fn ask(links: &dyn Links, peer: &PeerAddress, request: &JoinRequest) -> JoinAnswer {
     let (mut peer, mut leader) = (peer.clone(), String::new());
     for _ in 0..=REDIRECTS_MAX {
-        match links.join_with(&peer, request.clone(), options, ANSWER_TIMEOUT).await {
+        match links.join(&peer, request.clone(), ANSWER_TIMEOUT).await {
             Ok(JoinReply::Welcome { cluster, nodes }) => {
                 return JoinAnswer::Welcome { cluster, nodes };
             }

@@ -34,10 +34,11 @@ pub(crate) enum Denial {
 }
 
 /// Registers a node, redirects it to the leader, or refuses it.
-pub(crate) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptions) -> JoinReply {
+pub(crate) async fn admit(core: &Core, request: JoinRequest) -> JoinReply {
     if let Some(refusal) = refuse_foreign(core.cluster, &request) {
         return JoinReply::Refused(refusal);
     }
+    let options = &request.options;
     if !core.meta().hears_majority() && !options.has_empty_log() {
         core.directory.add_contacts([PeerAddress::from(&request.node)]);
     }
@@ -92,8 +93,7 @@ pub(crate) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptio
 
 const HAS_LEFT: &str = "; it has left all of its groups";
 
-/// Returns whether a refusal tells a removed node that it can stop. Versions before 0.1.5 refuse it
-/// while groups may still need its vote, and never add this.
+/// Returns whether a refusal tells a removed node that it can stop.
 pub(crate) fn says_node_has_left(refusal: &str) -> bool {
     refusal.ends_with(HAS_LEFT)
 }

@@ -1,4 +1,4 @@
-//! The declaration of what each request of the open set touches.
+//! The declaration of what each encoded request touches.
 
 use std::fmt;
 
@@ -47,7 +47,6 @@ targets! {
     contention::TakeTurn, contention::ProtectReads
         => |request| Target::Footprint(&request.claim.footprint);
     contention::GetContendedKeys => |request| Target::Keys(&request.range);
-    backup::GetConsistentRevisions => |request| Target::Keys(&request.range);
     snapshot::TakeSnapshot => |request| Target::Ranges(&request.ranges);
     commit::ValidateNow => |request| Target::Reads(&request.reads);
     sql::SqlStatement => |_| Target::Sql;
@@ -61,7 +60,7 @@ targets! {
     access::ListTickets, access::GetCookies, backup::GetRestoringGroups, backup::GetGrantedTtls,
     etcd::HasEtcdKeyspace, etcd::CreateEtcdKeyspace, etcd::ProposeEtcd, etcd::GetEtcdAlarms,
     etcd::SwapEtcdAuth, integrity::VerifyGroup, integrity::GetIntegrity,
-    integrity::GetReplicasWithoutRuns, replication::SetVoting,
+    replication::SetVoting,
     replication::SetReplication, replication::GetReplication, upgrade::GetBuildInfo,
     upgrade::GetUpgradeStatus, upgrade::FinishUpgrade, upgrade::RequireCapabilities,
     health::GetAilments, growth::GetLatencies, growth::GetSpace, growth::SetGrowth,
