@@ -119,7 +119,7 @@ fn repeated() -> Problem {
 }
 
 impl Idempotency {
-    /// Returns `None` without a key, or if nodes before 0.1.4 cannot tell a named ticket's scope.
+    /// Returns `None` without a key.
     pub(crate) async fn of_request(call: &mut Call) -> Result<Option<Self>> {
         let Some(key) = call.header(HEADER)? else { return Ok(None) };
         let key = key.strip_prefix('"').and_then(|key| key.strip_suffix('"')).unwrap_or(key);
@@ -129,7 +129,7 @@ impl Idempotency {
         }
         let name = call.caller.records.name_of(key);
         let scope = call.client().shard(ShardId::default()).await?.readable_keys().await?;
-        let scope = scope.map(|scope| scope.ranges().to_vec()).unwrap_or_default();
+        let scope = scope.ranges().to_vec();
         let Some(first) = scope.first() else { return Ok(None) };
         let (claim_key, body) = (record_key(first, &name)?, call.receive_early().await?);
         let target = (call.head.method.as_str(), call.head.uri.path(), call.head.uri.query());

@@ -178,7 +178,7 @@ impl Started {
     ) -> Result<(OpenNode, bool), StartError> {
         let guard = match self.network {
             NetworkMode::Offline | NetworkMode::Private => None,
-            _ => incarnation::begin(&self.dir, links.record(), transport.clone()).await?,
+            _ => Some(incarnation::begin(&self.dir, links.record(), transport.clone()).await?),
         };
         let transport = guard.clone().map_or(transport, |guard| guard);
         let was_repaired = self.repair_meta(&storage, &*links, &transport).await?;

@@ -55,11 +55,6 @@ pub fn parse(text: &[u8]) -> Result<Transaction, InputError> {
     if is_json(text) { json::parse(text) } else { script::parse(text) }
 }
 
-/// Returns a warning about a description that parses, but may not mean what its author intended.
-pub fn warning(text: &[u8]) -> Option<String> {
-    Some(without_mark(text)).filter(|text| !is_json(text)).and_then(script::changed_meaning)
-}
-
 fn without_mark(text: &[u8]) -> &[u8] {
     text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
 }

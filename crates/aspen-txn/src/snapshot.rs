@@ -88,7 +88,6 @@ impl Snapshot {
                 None => {
                     let readable =
                         shards.readable_keys().await.map_err(TransactionError::of_read)?;
-                    let readable = readable.unwrap_or_else(|| KeyRange::all().into());
                     // The nodes deny reads of other keys, which tells the caller more.
                     shards
                         .snapshot_of_keys(&readable, &[])

@@ -2,7 +2,7 @@
 
 use aspen_core::request::sql::{SqlPaging, SqlPosition, SqlStatement};
 use aspen_core::{InvalidRequest, SqlRequest};
-use aspen_layers::sql::{self, SqlCursor};
+use aspen_layers::sql;
 use aspen_text::Dialect::Http;
 use aspen_text::fields::Object;
 
@@ -26,12 +26,7 @@ pub(super) async fn query(call: &mut Call) -> Result<Reply> {
     statement.validate()?;
     let identity = (&statement.namespace, &statement.request.query);
     let paging = Paging::of(call, "sql statement", &(identity, &statement.parameters))?;
-    let cursor = body.text("cursor")?;
-    let position = match paging.decode::<SqlPosition>(cursor) {
-        Ok(position) => position,
-        // The cursor may be from a server of version 0.1.3.
-        Err(_) => Paging::of(call, "sql", &identity)?.decode::<SqlCursor>(cursor)?.map(Into::into),
-    };
+    let position = paging.decode::<SqlPosition>(body.text("cursor")?)?;
     // Many callers read only the first page, so that does not keep the query open.
     statement.paging = match (&position, body.flag("paged")?) {
         (Some(_), _) => SqlPaging::Streaming,

@@ -14,29 +14,23 @@ use crate::problem::{Code, Problem, Result};
 
 /// After this many conflicts, a read takes a snapshot, which may briefly hold back writers.
 const OPTIMISTIC_ATTEMPTS: u32 = 3;
-const ATTEMPTS_WITHOUT_SNAPSHOT: u32 = 50;
 
 type Found = (Vec<Option<KeyValue>>, Token);
 
 pub(crate) async fn read_keys(caller: &Caller, keys: &[Key]) -> Result<Found> {
-    match read_optimistically(caller, keys, OPTIMISTIC_ATTEMPTS).await {
+    match read_optimistically(caller, keys).await {
         Err(problem) if has_changed(&problem) => {}
         result => return result,
     }
     let ranges = keys.iter().map(KeyRange::single).collect();
-    let snapshot = match caller.database.snapshot_of_ranges(ranges).await.map_err(Problem::from) {
-        // Nodes before 0.1.4 cannot take a snapshot of several prefixes for a scoped ticket.
-        Err(problem) if problem.code == Code::Denied => {
-            return read_optimistically(caller, keys, ATTEMPTS_WITHOUT_SNAPSHOT).await;
-        }
-        snapshot => snapshot?,
-    };
+    let snapshot = caller.database.snapshot_of_ranges(ranges).await?;
     let found = snapshot.get_many(keys).await?;
     let token = Token::of_keys(snapshot.position().clone(), keys, &found);
     Ok((found, token))
 }
 
-async fn read_optimistically(caller: &Caller, keys: &[Key], mut attempts: u32) -> Result<Found> {
+async fn read_optimistically(caller: &Caller, keys: &[Key]) -> Result<Found> {
+    let mut attempts = OPTIMISTIC_ATTEMPTS;
     loop {
         match read_and_validate(caller, keys).await {
             Err(problem) if has_changed(&problem) && attempts > 1 => attempts -= 1,

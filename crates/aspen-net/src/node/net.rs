@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use aspen_core::memory::MemoryAccount;
+use aspen_core::memory::{Budget, MemoryAccount};
 use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::runtime::boxed;
 use aspen_core::trace::LogLimit;
@@ -30,7 +30,7 @@ use crate::connection::close::CloseCode;
 use crate::connection::dial::Dialer;
 use crate::connection::endpoint;
 use crate::connection::paths::AdvertisedFirst;
-use crate::connection::receive_window::WindowBudget;
+use crate::connection::receive_window::CLIENTS_WINDOW_BYTES;
 use crate::connection::registry::Connections;
 use crate::connection::relay_certificate::RelayCertificate;
 use crate::connection::resolver::Resolver;
@@ -268,7 +268,7 @@ impl NodeNet {
             requests,
             limits: Limits::new(self.options.connections_max),
             rate_limiter: Arc::clone(&self.rate_limiter),
-            window_budget: WindowBudget::within(self.options.inbound_bytes_max),
+            window_budget: Budget::new(self.options.inbound_bytes_max.min(CLIENTS_WINDOW_BYTES)),
             memory: self.memory.get().cloned(),
         });
         runtime::spawn(server.run(self.dialer.standby.clone(), self.alive.subscribe()));

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aspen_core::memory::Budget;
 use aspen_core::trace::LogLimit;
 use aspen_core::{Caller, NodeId, PeerHandler, RequestHandler, runtime};
 use iroh::Endpoint;
@@ -16,14 +17,14 @@ use crate::access::members::Members;
 use crate::connection::addressee;
 use crate::connection::close::{CloseCode, close};
 use crate::connection::endpoint::endpoint_key;
-use crate::connection::receive_window::{self, WindowBudget};
+use crate::connection::receive_window;
 use crate::connection::registry::Connections;
 use crate::connection::standby::Standby;
 use crate::node::call_service;
 use crate::node::client_connection::ClientConnection;
 use crate::node::peer_transport::PeerTransport;
 use crate::node::rate_limit::RateLimiter;
-use crate::node::streams::{InboundBudget, serve_streams};
+use crate::node::streams::serve_streams;
 use crate::node::ticket_quota::TicketQuotas;
 use crate::protocol::{ClientService, PeerMessage, PeerService, Protocol};
 use crate::{NetTimings, RateLimits};
@@ -48,7 +49,7 @@ pub(crate) struct Server {
     pub(crate) requests: Arc<dyn RequestHandler>,
     pub(crate) limits: Limits,
     pub(crate) rate_limiter: Arc<RateLimiter>,
-    pub(crate) window_budget: WindowBudget,
+    pub(crate) window_budget: Budget,
     pub(crate) memory: Option<Arc<aspen_core::memory::MemoryAccount>>,
     pub(crate) refusal_log: LogLimit,
 }
@@ -56,16 +57,16 @@ pub(crate) struct Server {
 /// Budgets for the bytes of requests in memory, one per protocol, so that neither clients nor bulk
 /// transfers that use up theirs delay heartbeats.
 pub(crate) struct Budgets {
-    consensus: InboundBudget,
-    bulk: InboundBudget,
-    client: InboundBudget,
+    consensus: Budget,
+    bulk: Budget,
+    client: Budget,
     tickets: TicketQuotas,
 }
 
 impl Budgets {
     /// `bytes_max` for each.
     pub(crate) fn new(bytes_max: usize, connections_max: usize) -> Self {
-        let budget = || InboundBudget::new(bytes_max);
+        let budget = || Budget::new(bytes_max);
         let client = budget();
         let tickets = TicketQuotas::new(connections_max, client.clone());
         Self { consensus: budget(), bulk: budget(), client, tickets }
@@ -195,7 +196,11 @@ impl Server {
     async fn serve_client(&self, connection: &Connection) {
         let Some(admitted) = self.admit(connection).await else { return };
         let quota = admitted.quota.as_deref();
-        let _window = self.window_budget.widen_for_client(connection, quota.map(|it| &it.windows));
+        let _window = receive_window::widen_for_client(
+            connection,
+            &self.window_budget,
+            quota.map(|it| &it.windows),
+        );
         let endpoint = endpoint_key(connection.remote_id());
         let secondary = admitted.ticket.filter(|_| admitted.is_secondary);
         let _use = secondary.map(|ticket| self.cookies.track(ticket, connection));

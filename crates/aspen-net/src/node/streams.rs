@@ -8,12 +8,12 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::access::quota;
+use aspen_core::memory::{Budget, Permit};
 use aspen_core::runtime;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use irpc::util::{AsyncReadVarintExt, WriteVarintExt};
 use tokio::io::AsyncReadExt;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 
 use crate::connection::close::ResetCode;
 use crate::connection::transfer::take_end;
@@ -35,52 +35,12 @@ const ARRIVAL_INTERVAL: Duration = Duration::from_secs(5);
 /// How many intervals a request may take to arrive: 20 minutes.
 const ARRIVAL_INTERVALS_MAX: u32 = 240;
 
-/// One permit of the budget stands for this many bytes.
-const BUDGET_UNIT: usize = 1024;
-
-/// Limits the bytes of requests in memory, over all connections.
-#[derive(Clone, Debug)]
-pub(crate) struct InboundBudget {
-    units: usize,
-    room: Arc<Semaphore>,
-    /// The budget that this one is a part of.
-    whole: Option<Arc<Semaphore>>,
-}
-
-type Reserved = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
-
-impl InboundBudget {
-    /// A budget of `bytes_max` bytes.
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        let units = (bytes_max / BUDGET_UNIT).min(Semaphore::MAX_PERMITS);
-        Self { units, room: Arc::new(Semaphore::new(units)), whole: None }
-    }
-
-    /// Returns a scoped ticket's part of the budget, which fits any one request.
-    pub(crate) fn quota(&self) -> Self {
-        let bytes_max = quota(self.units * BUDGET_UNIT).max(REQUEST_BYTES_MAX + BUDGET_UNIT);
-        Self { whole: Some(self.room.clone()), ..Self::new(bytes_max) }
-    }
-
-    pub(crate) fn is_in_use(&self) -> bool {
-        Arc::strong_count(&self.room) > 1
-    }
-
-    /// Reserves room for one request; `None` when the endpoint closes.
-    pub(super) async fn reserve(&self, bytes: usize) -> Option<Reserved> {
-        let units = u32::try_from(bytes / BUDGET_UNIT + 1).ok()?;
-        let own = self.room.clone().acquire_many_owned(units).await.ok()?;
-        let Some(whole) = self.whole.clone() else { return Some((own, None)) };
-        Some((own, Some(whole.acquire_many_owned(units).await.ok()?)))
-    }
-}
+/// What a request takes from the budget besides its bytes.
+pub(super) const REQUEST_OVERHEAD_BYTES: usize = 1024;
 
 /// Serves a connection until it ends: every request goes to `handle` in a task of its own.
-pub(crate) async fn serve_streams<S, H, F>(
-    connection: &Connection,
-    budget: &InboundBudget,
-    handle: H,
-) where
+pub(crate) async fn serve_streams<S, H, F>(connection: &Connection, budget: &Budget, handle: H)
+where
     S: Request,
     H: Fn(S::Message) -> F,
     F: Future<Output = ()> + Send + 'static,
@@ -107,8 +67,8 @@ async fn read_request<S: Request>(
     connection: Connection,
     mut send: SendStream,
     mut recv: RecvStream,
-    budget: &InboundBudget,
-) -> Option<(S::Message, Reserved)> {
+    budget: &Budget,
+) -> Option<(S::Message, Permit)> {
     let read = while_arriving(&connection, pin!(read_value::<S>(&mut recv, budget))).await;
     let code = match read {
         Ok((value, reserved)) => {
@@ -153,18 +113,16 @@ fn refusal_code(error: &io::Error) -> ResetCode {
     }
 }
 
-async fn read_value<S: Request>(
-    recv: &mut RecvStream,
-    budget: &InboundBudget,
-) -> io::Result<(S, Reserved)> {
+async fn read_value<S: Request>(recv: &mut RecvStream, budget: &Budget) -> io::Result<(S, Permit)> {
     let len = recv.read_varint_u64().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
     let len = usize::try_from(len).unwrap_or(usize::MAX);
     if len > REQUEST_BYTES_MAX {
         let text = format!("request of {len} bytes exceeds the limit of {REQUEST_BYTES_MAX} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
     }
-    let reserved = runtime::timeout(BUDGET_TIMEOUT, budget.reserve(len)).await;
-    let reserved = reserved.ok().flatten().ok_or(io::ErrorKind::TimedOut)?;
+    let reserved =
+        runtime::timeout(BUDGET_TIMEOUT, budget.take(len + REQUEST_OVERHEAD_BYTES)).await;
+    let reserved = reserved.or(Err(io::ErrorKind::TimedOut))?;
     // irpc's decoder reads the length too, so it gets a copy in front of the rest.
     let mut prefix = Vec::with_capacity(10);
     prefix.write_varint_u64(len as u64)?;

@@ -8,7 +8,6 @@ pub(crate) mod contended_writes;
 pub(crate) mod damage;
 pub(crate) mod keep_alives;
 pub(crate) mod owners;
-pub(crate) mod stranded_watches;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -224,7 +223,7 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
             ClientResponse::Control(control::run(core, caller, request).await)
         }
         ClientRequest::Watch { group, poll } => {
-            ClientResponse::Watch(watch(service, caller, group, poll).await)
+            ClientResponse::Watch(watch(core, caller, group, poll).await)
         }
         ClientRequest::Lease { group, request } => {
             let answer = lease(core, caller, group, request).await;
@@ -245,9 +244,10 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
             ClientResponse::Parts(answer.map_err(|error| locate(&core.directory, error)))
         }
         // The sorting in `handle` sends no other request here.
-        ClientRequest::Read { .. } | ClientRequest::Propose { .. } => ClientResponse::Read(Err(
-            ReadError::Bug("a request reached the wrong handler".to_owned()),
-        )),
+        ClientRequest::Read { .. } | ClientRequest::Propose { .. } | ClientRequest::Encoded(_) => {
+            let misrouted = ReadError::Bug("a request reached the wrong handler".to_owned());
+            ClientResponse::Read(Err(misrouted))
+        }
     }
 }
 
@@ -272,24 +272,6 @@ async fn parts(core: &Core, id: GroupId, request: PartsRequest) -> Result<PartsR
 }
 
 async fn watch(
-    service: &Service,
-    caller: Caller,
-    id: GroupId,
-    poll: WatchPoll,
-) -> Result<WatchReply, WatchPollError> {
-    let Service { core, stranded, .. } = service;
-    if let Some(add) = poll.add.first().filter(|_| core.registry().moved(id).is_some()) {
-        stranded.add(caller.endpoint, id, add.id);
-    }
-    poll_group(core, caller, id, poll).await.map_err(|error| match error {
-        WatchPollError::Read(ReadError::Moved(_)) => {
-            stranded.tell(caller.endpoint, id).map_or(error, Into::into)
-        }
-        other => other,
-    })
-}
-
-async fn poll_group(
     core: &Core,
     caller: Caller,
     id: GroupId,
@@ -363,12 +345,11 @@ async fn lease(
 async fn sql_with_layers(
     service: &Service,
     id: GroupId,
-    mut request: SqlRequest,
+    request: SqlRequest,
 ) -> Result<SqlReply, SqlError> {
-    let namespace = aspen_layers::sql::take_namespace(&mut request)?;
     let result = sql(&service.core, id, request.clone()).await;
     let Some(all_shards) = service.all_shards.get().and_then(Weak::upgrade) else { return result };
-    let result = all_shards.retry_with_layers(Some(id), namespace, request, result).await;
+    let result = all_shards.retry_with_layers(Some(id), request, result).await;
     result.map_err(|error| all_shards.retry_elsewhere_if_stopping(error))
 }
 

@@ -92,7 +92,7 @@ impl Search<'_> {
     /// Returns nodes of a cluster that a seed, a configured peer or discovery finds. A first node
     /// that has lost its volume must not start a second cluster beside it.
     async fn existing_cluster(&self) -> Option<(Vec<PeerAddress>, Option<ClusterId>)> {
-        let request = JoinRequest { node: self.links.record(), cluster: None };
+        let request = JoinRequest::new(self.links.record(), None);
         // Only members respond, whatever they say.
         let ask = |peer| self.links.join(peer, request.clone(), SEARCH_TIME);
         if !self.seed_members().await.is_empty()
@@ -108,7 +108,7 @@ impl Search<'_> {
         None
     }
 
-    async fn seed_members(&self) -> Vec<Option<PeerAddress>> {
+    async fn seed_members(&self) -> Vec<PeerAddress> {
         seeds::find_members(self.config.seeds.as_deref().unwrap_or_default()).await
     }
 
@@ -119,13 +119,12 @@ impl Search<'_> {
         cluster: Option<ClusterId>,
     ) -> Result<Entry, StartError> {
         tracing::info!(cluster = cluster.map(tracing::field::display), "joining");
-        let request = JoinRequest { node: self.links.record(), cluster };
         let options = JoinOptions::current().with_empty_log();
         let options = if self.config.replace_lost { options.replacing_lost() } else { options };
-        let find_peers = || async {
-            self.seed_members().await.into_iter().flatten().chain(peers.to_vec()).collect()
-        };
-        Ok(join_through(self.links, find_peers, &request, &options, timeout(self.config)).await?)
+        let request = JoinRequest { node: self.links.record(), cluster, options };
+        let find_peers =
+            || async { self.seed_members().await.into_iter().chain(peers.to_vec()).collect() };
+        Ok(join_through(self.links, find_peers, &request, timeout(self.config)).await?)
     }
 }
 

@@ -73,28 +73,6 @@ pub(super) fn parse(text: &[u8]) -> Result<Transaction, InputError> {
     Ok(transaction)
 }
 
-/// Returns a warning if version 0.1.0 read the operations of a valid script as its else branch,
-/// because two empty lines skipped a section there.
-pub(super) fn changed_meaning(text: &[u8]) -> Option<String> {
-    let (mut empty_lines, mut first) = (0, None);
-    for (at, line) in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).enumerate() {
-        match (line.first(), empty_lines) {
-            (None, _) => empty_lines += 1,
-            (Some(b'#'), _) => {}
-            _ if HEADINGS.iter().any(|(heading, _)| *heading == line) => return None,
-            (_, 0) => {}
-            (_, 2) if !is_compare(line) => first = first.or(Some(at + 1)),
-            _ => return None,
-        }
-    }
-    first.map(|line| {
-        format!(
-            "line {line}: these operations run if the compares hold, but Aspen 0.1.0 ran operations \
-             after two empty lines if they failed; put `then:` or `else:` before them"
-        )
-    })
-}
-
 /// Whether a line begins as a compare, which no operation does.
 fn is_compare(line: &[u8]) -> bool {
     let name = line.split(|byte| *byte == b'(').next().unwrap_or_default().trim_ascii();

@@ -151,22 +151,3 @@ fn errors_name_the_line() {
         assert!(found.starts_with(expected), "{script}: {found}");
     }
 }
-
-#[test]
-fn only_a_script_whose_else_branch_became_the_then_branch_gets_a_warning() {
-    for changed in
-        ["version(a) = 0\n\n\nget a\nget b\n\n", "version(a) = 0\r\n\r\n# no\r\n\r\nget a"]
-    {
-        let warning = super::changed_meaning(changed.as_bytes()).unwrap();
-        assert!(warning.contains("`else:`"), "{warning}");
-    }
-    for same in [
-        "version(a) = 0\n\nget a\n\nget b",
-        "version(a) = 0\n\n\nelse:\nget a",
-        "version(a) = 0\n\n\nget a\n\n\nget b",
-        "\n\nversion(a) = 0\n\nget a",
-        "version(a) = 0\n\n\n",
-    ] {
-        assert_eq!(super::changed_meaning(same.as_bytes()), None, "{same:?}");
-    }
-}
