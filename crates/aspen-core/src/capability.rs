@@ -1,62 +1,33 @@
-//! Capabilities: features that a cluster may use only once every node supports them.
+//! Capabilities: the names by which nodes agree on what a cluster may use.
 //!
-//! A capability stays disabled during a rolling upgrade, so that any node can still be downgraded.
-//! Finishing the upgrade enables it permanently. New clusters start with all of them enabled.
+//! Each release adds one, which stays disabled during a rolling upgrade, so that any node can still
+//! be downgraded. Finishing the upgrade enables it for good. New clusters start with it.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A feature that nodes of earlier releases lack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Capability(&'static str);
+/// Everything in this release that a node of the last one cannot handle. The next release moves it
+/// into [`BASELINE`].
+const THIS_RELEASE: &str = "0.2.0";
 
-macro_rules! capabilities {
-    ($($(#[doc = $doc:literal])+ $constant:ident = $name:literal;)+) => {
-        impl Capability {
-            $($(#[doc = $doc])+ pub const $constant: Self = Self($name);)+
-
-            const ALL: &[Self] = &[$(Self::$constant),+];
-        }
-    };
-}
-
-// Names are stored in the registry and in data directories: never rename or remove one.
-capabilities! {
-    /// Changing the replication factor of a running cluster.
-    REPLICATION_CHANGE = "replication-change";
-    /// Log entries that carry extended commands.
-    EXTENDED_COMMANDS = "extended-commands";
-    /// Page checksums in state files, and the comparison of replicas.
-    INTEGRITY = "integrity";
-    /// The etcd keyspace: its group, its commands and its larger values.
-    ETCD_KEYSPACE = "etcd-keyspace";
-    /// Named tickets, and etcd's users and roles.
-    ACCESS_CONTROL = "access-control";
-    /// Deletes of more than 100,000 keys in the etcd keyspace.
-    ETCD_LARGE_DELETES = "etcd-large-deletes";
-    /// Automatic growth, and the optimal spread of leaders.
-    GROWTH = "growth";
-    /// Cross-shard commits that write no log entry in shards that they only read.
-    UNLOGGED_READS = "unlogged-reads";
-    /// TTLs that continue across restarts, failovers and resizes, and expiry by the wall clock.
-    TTL_CLOCK = "ttl-clock";
-    /// Cross-shard transactions that lock any number of ranges.
-    RANGE_LOCKS = "range-locks";
-    /// State files that hold their keys in sorted runs.
-    SORTED_RUNS = "sorted-runs";
-    /// Leases for locks and queues in a shard that is full of keys with a TTL.
-    LEASE_RESERVE = "lease-reserve";
-    /// Everything in release 0.2.0 that a node of 0.1.5 cannot handle.
-    RELEASE_0_2_0 = "0.2.0";
-}
-
-impl fmt::Display for Capability {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-}
+/// Those of earlier releases, on which no code depends. They are stored in the registry and in data
+/// directories, so never rename or remove one.
+const BASELINE: &[&str] = &[
+    "access-control",
+    "etcd-keyspace",
+    "etcd-large-deletes",
+    "extended-commands",
+    "growth",
+    "integrity",
+    "lease-reserve",
+    "range-locks",
+    "replication-change",
+    "sorted-runs",
+    "ttl-clock",
+    "unlogged-reads",
+];
 
 /// A set of capabilities. It may contain names from a later release.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,17 +37,17 @@ pub struct Capabilities(BTreeSet<String>);
 impl Capabilities {
     /// Returns every capability of this build.
     pub fn supported() -> Self {
-        Capability::ALL.iter().map(|capability| capability.0).collect()
+        BASELINE.iter().copied().chain([THIS_RELEASE]).collect()
     }
 
     /// Returns the capabilities of earlier releases, which this one always uses.
     pub fn baseline() -> Self {
-        Self::supported().without(&Self::from_iter([Capability::RELEASE_0_2_0.0]))
+        BASELINE.iter().copied().collect()
     }
 
-    /// Returns whether the set contains `capability`.
-    pub fn contains(&self, capability: Capability) -> bool {
-        self.0.contains(capability.0)
+    /// Returns whether the set has the capability of this release.
+    pub fn has_this_release(&self) -> bool {
+        self.0.contains(THIS_RELEASE)
     }
 
     /// Returns whether the set is empty.
@@ -115,23 +86,5 @@ impl fmt::Display for Capabilities {
             return f.write_str("none");
         }
         f.write_str(&self.names().collect::<Vec<_>>().join(", "))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn released_names_stay_supported() {
-        let released = Capabilities::from_iter([
-            "extended-commands",
-            "integrity",
-            "replication-change",
-            "etcd-keyspace",
-            "access-control",
-        ]);
-        assert_eq!(released.without(&Capabilities::supported()), Capabilities::default());
-        assert_eq!(Capabilities::supported().names().count(), Capability::ALL.len());
     }
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aspen_client::version::{COMMIT, VERSION};
-use aspen_core::capability::{Capabilities, Capability};
+use aspen_core::capability::Capabilities;
 use aspen_core::request::RequestError;
 use aspen_core::request::upgrade::{
     BuildInfo, FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities, UpgradeStatus,
@@ -95,26 +95,6 @@ pub(crate) fn check_member(registry: &Registry, supported: &Capabilities) -> Res
         "the cluster has enabled {lacking}, which this node's version does not support; upgrade \
          the node to the version that the members run"
     ))
-}
-
-/// Fails with what the capability waits for, unless it is enabled.
-pub(crate) async fn require(core: &Core, capability: Capability) -> Result<(), RequestError> {
-    if core.registry().enabled.contains(capability) {
-        return Ok(());
-    }
-    let registry = core.latest_registry().await?;
-    if registry.enabled.contains(capability) {
-        return Ok(());
-    }
-    let status = progress(&registry, &ask_members(core, &registry).await);
-    let advice = if status.waiting_for.is_empty() {
-        "all nodes are upgraded; run `aspen cluster upgrade finish`".to_owned()
-    } else {
-        format!("{}; then run `aspen cluster upgrade finish`", status.waiting_for.join("; "))
-    };
-    Err(RequestError::not_enabled(format!(
-        "`{capability}` is not enabled until the upgrade is finished: {advice}"
-    )))
 }
 
 pub(crate) async fn build_info(

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::{Client, ShardClient};
-use aspen_core::capability::Capability;
 use aspen_core::{
     ClientRequest, ClientResponse, GroupId, LeaseId, LeaseRequest, LeaseResponse, Leases,
     ReadError, Revision, runtime,
@@ -80,7 +79,7 @@ impl LeaseHomes for ShardLeaseHomes {
     }
 
     fn is_upgrade_finished(&self) -> bool {
-        self.core.registry().enabled.contains(Capability::RELEASE_0_2_0)
+        self.core.registry().enabled.has_this_release()
     }
 
     fn has_moved(&self, group: GroupId) -> bool {

@@ -3,8 +3,8 @@
 pub(crate) mod all_shards_sql;
 pub(crate) mod client_clocks;
 pub(crate) mod end_lists;
-pub(crate) mod extended_commits;
 pub(crate) mod layer_tables;
+pub(crate) mod logged_forms;
 pub(crate) mod renewed_locks;
 pub(crate) mod shared_snapshots;
 pub(crate) mod unlogged_reads;

@@ -11,7 +11,7 @@ use aspen_raft::Group;
 use crate::core::Core;
 use crate::counters::table_fill::leases_in_memory;
 use crate::disk_guard::{Cost, DiskAdmission};
-use crate::service::cross_shard::extended_commits;
+use crate::service::cross_shard::logged_forms;
 
 /// Proposes the commands for which there is room, and returns all results in order.
 pub(super) async fn propose(
@@ -34,7 +34,7 @@ pub(super) async fn propose(
     for (place, _) in refusals.iter().rev() {
         proposals.remove(*place);
     }
-    let mut results = group.propose(extended_commits::logged_forms(group, proposals)).await;
+    let mut results = group.propose(logged_forms::logged_forms(group, proposals)).await;
     for (place, refusal) in refusals {
         results.insert(place.min(results.len()), Err(refusal));
     }
@@ -54,7 +54,7 @@ fn require_memory_for_leases(
     let adds_lease = matches!(command, Command::GrantLease { .. })
         || operations.any(|operation| matches!(operation, Operation::PutTtl { .. }));
     let Some(max) = core.source.leases_max().filter(|_| adds_lease) else { return Ok(()) };
-    let reserve = if extended_commits::may_use_lease_reserve(command) { max / 10 } else { 0 };
+    let reserve = if logged_forms::may_use_lease_reserve(command) { max / 10 } else { 0 };
     let is_full = *leases.get_or_init(|| leases_in_memory(core)) >= max + reserve;
     // A follower's answer is the leader's address.
     match is_full && group.leader() == Some(core.node) {
