@@ -9,8 +9,8 @@ use crate::{exec, workspace};
 use std::path::Path;
 use std::process::Command;
 
-/// The commits of the releases, oldest first.
-const RELEASES: &[&str] = &["5435214", "a200506", "da86474a", "92c0b773", "68f65a33", "149acfec"];
+/// The commits of the releases whose programs the tests run, oldest first.
+const RELEASES: &[&str] = &["5435214", "a200506", "68f65a33", "149acfec"];
 
 pub(crate) const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 

@@ -22,9 +22,6 @@
 //! * `upgrade/required`: the [`Capabilities`] of the last finish that was begun;
 //! * `upgrade/node/<id as 20 digits>`: what the node supports, a [`SupportRecord`].
 //!
-//! Versions before 0.1.2 read only up to `topology`, and warn about keys there that they do not
-//! know.
-//!
 //! This is the desired state; each group's leader brings the members there, step by step.
 
 mod change;

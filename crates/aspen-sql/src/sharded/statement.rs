@@ -28,14 +28,6 @@ pub enum QueryAccess {
 }
 
 impl ShardedSql {
-    /// Returns whether a query names a table other than the views of keys. It reads nothing.
-    ///
-    /// # Errors
-    /// If the request exceeds a limit, or the node is overloaded.
-    pub async fn names_tables(&self, request: SqlRequest) -> Result<bool, SqlError> {
-        Ok(self.access_of(request).await? == QueryAccess::Tables)
-    }
-
     /// Compiles a query, and reads nothing.
     ///
     /// # Errors

@@ -27,11 +27,6 @@ pub struct LogMetrics {
 }
 
 impl LogMetrics {
-    /// The mean duration of a commit, in microseconds; 0 before the first.
-    pub fn commit_us_mean(&self) -> u64 {
-        self.commit_us_total.checked_div(self.commits).unwrap_or(0)
-    }
-
     /// The mean number of entries that share a commit; 0 before the first.
     pub fn entries_per_commit(&self) -> f64 {
         if self.commits == 0 { 0.0 } else { self.entries as f64 / self.commits as f64 }

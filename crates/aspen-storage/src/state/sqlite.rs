@@ -1,19 +1,21 @@
-//! The state machine on SQLite: a bounded in-memory head of recent changes over a SQLite body.
+//! The state machine on SQLite: a bounded in-memory memtable of recent changes over an on-disk
+//! state.
 //!
-//! * Applying an entry changes the head only (`head`, `tables`, `applier`); the Raft log makes it
-//!   durable. Reads merge both (`scan`, `pool`).
-//! * When the head is full, or has waited long enough, it is frozen, and the flush thread
-//!   (`flusher`, `write`) moves it into the body in one large key-sorted transaction, together with
-//!   the applied position, while a new head fills. The keys are appended as sorted runs, which the
-//!   same thread merges later (`runs`). Writers that are faster than that are slowed (`throttle`).
-//! * After a crash the body is at the position of its last flush, and the log is replayed from
-//!   there. The log may be purged up to [`super::StateMachine::flushed`], never further: a flush is
-//!   on stable storage when it is counted.
+//! * Applying an entry changes the memtable only (`memtable`, `tables`, `applier`); the Raft log
+//!   makes it durable. Reads merge both (`scan`, `pool`).
+//! * When the memtable is full, or has waited long enough, it is frozen, and the flush thread
+//!   (`flusher`, `write`) moves it into the on-disk state in one large key-sorted transaction,
+//!   together with the applied position, while a new memtable fills. The keys are appended as
+//!   sorted runs, which the same thread merges later (`runs`). Writers that are faster than that
+//!   are slowed (`throttle`).
+//! * After a crash the on-disk state is at the position of its last flush, and the log is replayed
+//!   from there. The log may be purged up to [`super::StateMachine::flushed`], never further: a
+//!   flush is on stable storage when it is counted.
 //!
 //! Every read is a read *at a revision*, even the newest: it fixes the revision and looks at the
-//! head first, then at the body. If a flush happens in between, the body is newer than the head
-//! that was read, and its undo history leads back to the revision. So the result is the same either
-//! way, and no lock is held over I/O.
+//! memtable first, then at the on-disk state. If a flush happens in between, the on-disk state is
+//! newer than the memtable that was read, and its undo history leads back to the revision. So the
+//! result is the same either way, and no lock is held over I/O.
 //!
 //! When the disk is full or a write fails, a flush is retried until it succeeds. Reads go on;
 //! writes go on until both layers are full, and then wait, because consensus stops a replica whose
@@ -23,18 +25,18 @@
 
 mod account;
 mod apply;
-mod body;
 mod checksums;
 mod close;
 mod compaction;
 mod core;
 mod database_lock;
 mod digest;
+mod disk;
 mod files;
 mod flush;
-mod head;
 mod held_files;
 mod machine;
+mod memtable;
 mod open;
 mod options;
 mod query;
@@ -53,11 +55,11 @@ use aspen_sql::local::QueryPermits;
 use tokio::sync::{mpsc, oneshot};
 
 pub use account::{DiskAccount, DiskCharge, Measurement};
-pub use body::format::StateFormat;
-pub use body::integrity::{check_dir, check_state, clear_passed_damage, is_disputed};
-pub use body::stored_position::{StoredPosition, index_in_files, stored_position, stored_revision};
 pub use digest::{DigestScan, StateDigest};
-pub use head::limits::MemoryLimits;
+pub use disk::format::StateFormat;
+pub use disk::integrity::{check_dir, check_state, clear_passed_damage, is_disputed};
+pub use disk::stored_position::{StoredPosition, index_in_files, stored_position, stored_revision};
+pub use memtable::limits::MemoryLimits;
 pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions};
 pub use query::MemorySql;
 pub(crate) use query::Versions;
@@ -67,7 +69,7 @@ pub use rewrite::require_room_for_rewrite;
 use self::apply::applier::{Applier, ApplyJob};
 use self::core::StateCore;
 use self::flush::flusher::FlushJob;
-use self::head::answers::HeadAnswers;
+use self::memtable::answers::MemtableAnswers;
 use self::read::pool::ReadPool;
 use super::StateError;
 
@@ -89,12 +91,13 @@ impl SqliteStateMachine {
     /// Opens the state of `group` in a directory, creating it when there is none, and removes what
     /// interrupted steps left behind. Must run within the async runtime; blocks while it opens.
     ///
-    /// A state of an older format is rewritten first, which needs room for a copy. A crash or a full
-    /// disk leaves it as it was.
+    /// A state of an older format is rewritten first, which needs room for a copy. A crash or a
+    /// full disk leaves it as it was.
     ///
     /// # Errors
     /// `Incompatible` when the directory is in use, belongs to another group or was written by a
-    /// newer program; `Corrupt` when the database is damaged; `DiskFull` when a rewrite has no room.
+    /// newer program; `Corrupt` when the database is damaged; `DiskFull` when a rewrite has no
+    /// room.
     pub fn open_in_format(
         dir: &Path,
         group: GroupId,
@@ -150,17 +153,17 @@ impl SqliteStateMachine {
         answer.await.map_err(|_| stopped())?
     }
 
-    /// Caches what was read from the body.
+    /// Caches what was read from the on-disk state.
     fn keep_warm(
         &self,
         replies: &[Result<ReadReply, StateError>],
         places: &[(usize, usize)],
         found: &[Result<Option<KeyValue>, StateError>],
     ) {
-        let mut head = self.core.head.write();
+        let mut memtable = self.core.memtable.write();
         for ((request, _), found) in places.iter().zip(found) {
             if let (Ok(reply), Ok(Some(entry))) = (&replies[*request], found) {
-                head.keep_warm(entry, reply.revision);
+                memtable.keep_warm(entry, reply.revision);
             }
         }
     }
@@ -172,9 +175,9 @@ impl SqliteStateMachine {
         if let Err(error) = self.core.check_sound() {
             return requests.iter().map(|_| Err(error.clone())).collect();
         }
-        // The head answers what it can; the rest is looked up in the body.
-        let HeadAnswers { mut replies, wanted, places, found } =
-            HeadAnswers::new(&self.core.head.read(), requests);
+        // The memtable answers what it can; the rest is looked up in the on-disk state.
+        let MemtableAnswers { mut replies, wanted, places, found } =
+            MemtableAnswers::new(&self.core.memtable.read(), requests);
         if wanted.is_empty() {
             return replies;
         }

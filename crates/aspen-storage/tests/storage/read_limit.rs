@@ -52,7 +52,7 @@ async fn check<S: Subject>() {
     check_reads(&subject).await;
     subject = subject.restart().await;
     check_reads(&subject).await;
-    // Some keys are in the head, some in the body.
+    // Some keys are in the memtable, some in the on-disk state.
     for number in [1, 4] {
         let index = (KEYS + number) as u64;
         subject.machine().apply(vec![put(index, number)]).await.unwrap();

@@ -39,7 +39,7 @@ impl Subject for Memory {
     }
 }
 
-/// SQLite with the smallest head, so that reads find their keys on both sides of a flush.
+/// SQLite with the smallest memtable, so that reads find their keys on both sides of a flush.
 pub(crate) struct Sqlite {
     dir: PathBuf,
     machine: Arc<SqliteStateMachine>,

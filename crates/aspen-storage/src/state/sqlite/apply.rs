@@ -1,4 +1,4 @@
-//! Applying committed entries over head and body.
+//! Applying committed entries over memtable and on-disk state.
 
 pub(crate) mod applier;
 pub(crate) mod in_memory;

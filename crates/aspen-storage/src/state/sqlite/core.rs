@@ -12,29 +12,29 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
 use super::apply::applier::Applier;
-use super::body::keys::KeyRuns;
 use super::close::OpenConnections;
 use super::digest::PendingDigest;
+use super::disk::keys::KeyRuns;
 use super::files::Files;
 use super::flush::flusher::FlushJob;
 use super::flush::space::SpaceSample;
 use super::flush::throttle::Throttle;
-use super::head::layers::{FrozenLayer, Head};
-use super::head::limits::MemoryLimits;
+use super::memtable::layers::{FrozenLayer, Memtable};
+use super::memtable::limits::MemoryLimits;
 use super::options::StateOptions;
 use super::read::disk_waits::DiskWaits;
 use crate::state::{GroupState, LeaseFeed, SnapshotFile, StateError, StateSize};
 
 /// Shared by the apply thread, the flush thread, the readers and the callers.
 ///
-/// Lock order: `applier` before `head`. `head` is held only briefly, never over I/O.
+/// Lock order: `applier` before `memtable`. `memtable` is held only briefly, never over I/O.
 pub(super) struct StateCore {
     pub(super) group: GroupId,
     pub(super) options: StateOptions,
     /// Override the sizes in `options`. No other lock is taken under this one.
     pub(super) limits: Mutex<MemoryLimits>,
     pub(super) files: Files,
-    pub(super) head: RwLock<Head>,
+    pub(super) memtable: RwLock<Memtable>,
     pub(super) applier: Mutex<Applier>,
     /// How many transactions over several shards hold locks: readers check it before they search
     /// for locks. It is lowered after readers can see the released writes.
@@ -67,7 +67,7 @@ pub(super) struct StateCore {
     /// Held while this state machine owns the directory. Dropped after the applier.
     pub(super) lock: Mutex<Option<File>>,
     pub(super) flush_queue: OnceLock<mpsc::WeakSender<FlushJob>>,
-    /// Whether the body comes from a snapshot, and no comparison has confirmed it.
+    /// Whether the on-disk state comes from a snapshot, and no comparison has confirmed it.
     pub(super) is_copy: AtomicBool,
     pub(super) is_disputed: AtomicBool,
     /// The first damage that was found. From then on nothing is served, applied or flushed.
@@ -77,7 +77,7 @@ pub(super) struct StateCore {
 /// The progress of flushing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FlushProgress {
-    /// Changes that the body does not hold, or maintenance that is left to do.
+    /// Changes that the on-disk state does not hold, or maintenance that is left to do.
     pub(super) dirty: bool,
     /// The last flush failed; it will be tried again.
     pub(super) failing: bool,
@@ -100,23 +100,23 @@ impl FlushFailures {
     }
 }
 
-/// One generation of the body.
-pub(super) struct BodyFile {
+/// One generation of the on-disk state.
+pub(super) struct DiskFile {
     pub(super) generation: u64,
     pub(super) path: PathBuf,
     pub(super) keys: KeyRuns,
 }
 
 impl StateCore {
-    pub(super) fn body(&self) -> BodyFile {
-        let head = self.head.read();
-        let (generation, keys) = (head.generation, head.keys.clone());
-        drop(head);
-        BodyFile { generation, path: self.files.database(generation), keys }
+    pub(super) fn disk(&self) -> DiskFile {
+        let memtable = self.memtable.read();
+        let (generation, keys) = (memtable.generation, memtable.keys.clone());
+        drop(memtable);
+        DiskFile { generation, path: self.files.database(generation), keys }
     }
 
     pub(super) fn generation(&self) -> u64 {
-        self.head.read().generation
+        self.memtable.read().generation
     }
 
     /// Returns whether anybody waits for the flush thread.
@@ -126,7 +126,7 @@ impl StateCore {
     }
 
     pub(super) fn frozen(&self) -> Option<Arc<FrozenLayer>> {
-        self.head.read().frozen.clone()
+        self.memtable.read().frozen.clone()
     }
 
     pub(super) fn wal_bytes(&self) -> u64 {
@@ -155,7 +155,7 @@ impl StateCore {
         }
     }
 
-    /// Notes the damage that an error from the body reports, and returns the error.
+    /// Notes the damage that an error from the on-disk state reports, and returns the error.
     pub(super) fn note_error(&self, error: StateError) -> StateError {
         if let StateError::Corrupt(reason) = &error {
             self.note_damage(reason);
@@ -164,8 +164,8 @@ impl StateCore {
     }
 
     /// Updates the number of transactions that hold locks, after readers can see their effects.
-    pub(super) fn count_prepared(&self, head: &Head) {
-        self.prepared.store(head.locks.len(), Ordering::Release);
+    pub(super) fn count_prepared(&self, memtable: &Memtable) {
+        self.prepared.store(memtable.locks.len(), Ordering::Release);
     }
 
     /// Notes the number of leases, and whether a resize or a restore has closed the shard.
@@ -177,15 +177,15 @@ impl StateCore {
 
     /// Tells watchers the revision that readers see.
     pub(super) fn announce_revision(&self) {
-        let revision = self.head.read().registers.revision;
+        let revision = self.memtable.read().registers.revision;
         self.revisions.send_if_modified(|seen| std::mem::replace(seen, revision) != revision);
     }
 
     /// Tells all waiters that a flush has ended.
     pub(super) fn announce(&self, failing: bool) {
         self.progress.send_modify(|progress| {
-            let head = self.head.read();
-            progress.dirty = head.flushed != head.registers.applied;
+            let memtable = self.memtable.read();
+            progress.dirty = memtable.flushed != memtable.registers.applied;
             progress.failing = failing;
             progress.flushes += 1;
         });

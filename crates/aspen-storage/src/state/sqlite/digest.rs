@@ -12,11 +12,11 @@ use rusqlite::{Connection, Row, params_from_iter};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::body::keys::{KeyRuns, undo_value_sql};
-use super::body::registers::load_sessions;
-use super::body::sql::from_sql;
 use super::close::ConnectionPermit;
 use super::core::StateCore;
+use super::disk::keys::{KeyRuns, undo_value_sql};
+use super::disk::registers::load_sessions;
+use super::disk::sql::from_sql;
 use super::flush::flusher::FlushJob;
 use super::{SqliteStateMachine, broken_task, stopped};
 use crate::state::{AppliedState, StateError};
@@ -115,7 +115,7 @@ impl Section {
     }
 }
 
-/// One read transaction on the body, and how much of it has been hashed.
+/// One read transaction on the on-disk state, and how much of it has been hashed.
 pub(super) struct Scanner {
     connection: Connection,
     _permit: ConnectionPermit,
@@ -164,10 +164,10 @@ impl Scanner {
         }
     }
 
-    /// Fixes the state that the body has now.
+    /// Fixes the state that the on-disk state has now.
     fn begin(core: &StateCore) -> Result<Self, StateError> {
         let _permit = core.connections.permit()?;
-        let connection = core.open_reader(&core.body().path)?;
+        let connection = core.open_reader(&core.disk().path)?;
         connection.execute_batch("BEGIN").map_err(from_sql)?;
         let horizon = connection.query_row("SELECT horizon FROM register", [], |row| row.get(0));
         let horizon = horizon.map_err(from_sql)?;
@@ -245,7 +245,7 @@ impl PendingDigest {
     /// Starts the scan after the last flush that it needs, or reports that flush's failure.
     pub(super) fn start(self, core: &StateCore, flushed: Result<(), StateError>) {
         let scanner = flushed.and_then(|()| {
-            if core.head.read().flushed != self.applied {
+            if core.memtable.read().flushed != self.applied {
                 return Err(StateError::Stopped("the state to compare was replaced".to_owned()));
             }
             Scanner::begin(core)
@@ -259,15 +259,15 @@ impl SqliteStateMachine {
     /// Fixes the state of a digest without waiting for a running flush, which can take seconds.
     /// All replicas do this at the same entry, so waiting would stall the whole group.
     pub(super) async fn freeze_for_digest(&self) -> Result<DigestScan, StateError> {
-        let is_queued = self.core.head.read().queued.is_some();
+        let is_queued = self.core.memtable.read().queued.is_some();
         if is_queued || self.core.pending_digest.lock().is_some() {
             self.ask_flush(FlushJob::Barrier).await?;
         }
         let (reply, scanner) = oneshot::channel();
         self.between_entries(|core, applier| {
-            let mut head = core.head.write();
-            applier.freeze_or_queue(core, &mut head);
-            let applied = head.registers.applied.clone();
+            let mut memtable = core.memtable.write();
+            applier.freeze_or_queue(core, &mut memtable);
+            let applied = memtable.registers.applied.clone();
             *core.pending_digest.lock() = Some(PendingDigest { applied, reply });
             Ok(())
         })

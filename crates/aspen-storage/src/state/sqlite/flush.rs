@@ -1,4 +1,4 @@
-//! Flushing: moving the head into the body.
+//! Flushing: moving the memtable into the on-disk state.
 
 pub(crate) mod checkpoint;
 pub(crate) mod flusher;

@@ -6,10 +6,10 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use rusqlite::Connection;
 
-use super::body::schema::{self, Role};
 use super::checksums::wal;
 use super::core::StateCore;
 use super::database_lock::DatabaseLock;
+use super::disk::schema::{self, Role};
 use crate::own_files::OpenedPath;
 use crate::state::StateError;
 use crate::state::error::from_io;
@@ -80,7 +80,7 @@ fn opened(path: &Path) -> Result<OpenedPath, StateError> {
 }
 
 impl StateCore {
-    /// Opens another connection to the body.
+    /// Opens another connection to the on-disk state.
     pub(super) fn open_reader(&self, path: &Path) -> Result<Connection, StateError> {
         self.files.held.checked(|| schema::open(path, Role::Reader, &self.options))
     }

@@ -15,13 +15,13 @@ use async_trait::async_trait;
 use tokio::sync::oneshot;
 
 use super::apply::applier::ApplyJob;
-use super::body::lease_rows::count_ttls;
+use super::disk::lease_rows::count_ttls;
 use super::flush::flusher::FlushJob;
 use super::flush::throttle;
 use super::read::pool::ReadJob;
 use super::read::reader::is_put_off;
 use super::{
-    DigestScan, DiskAccount, SqliteStateMachine, apply, body, broken_task, snapshot, stopped,
+    DigestScan, DiskAccount, SqliteStateMachine, apply, broken_task, disk, snapshot, stopped,
 };
 use crate::state::{
     AppliedState, Changes, ChangesRequest, CopyId, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
@@ -39,15 +39,15 @@ fn was_overtaken<T>(at: Option<Revision>, result: &Result<T, StateError>) -> boo
 #[async_trait]
 impl StateMachine for SqliteStateMachine {
     fn applied(&self) -> AppliedState {
-        self.core.head.read().registers.applied.clone()
+        self.core.memtable.read().registers.applied.clone()
     }
 
     fn revision(&self) -> Revision {
-        self.core.head.read().registers.revision
+        self.core.memtable.read().registers.revision
     }
 
     fn horizon(&self) -> Revision {
-        self.core.head.read().registers.horizon
+        self.core.memtable.read().registers.horizon
     }
 
     async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Vec<Reply>>, StateError> {
@@ -95,7 +95,7 @@ impl StateMachine for SqliteStateMachine {
 
     fn read_in_memory(&self, keys: &[Key], at: Option<Revision>) -> Option<ReadReply> {
         self.core.check_sound().ok()?;
-        self.core.head.read().read(keys, at)
+        self.core.memtable.read().read(keys, at)
     }
 
     async fn scan(
@@ -106,8 +106,8 @@ impl StateMachine for SqliteStateMachine {
         self.core.check_sound()?;
         let mut tries = 0;
         loop {
-            let revision = self.core.head.read().registers.resolve(at)?;
-            if let Ok(page) = self.core.head.read().page(&request, revision) {
+            let revision = self.core.memtable.read().registers.resolve(at)?;
+            if let Ok(page) = self.core.memtable.read().page(&request, revision) {
                 return Ok(page);
             }
             let page = self.pool.page(&request, revision).await;
@@ -125,13 +125,13 @@ impl StateMachine for SqliteStateMachine {
     ) -> Option<LockHeld> {
         match self.prepared_transactions() {
             0 => None,
-            _ => self.core.head.read().locks.check_first(prepares, accesses).err(),
+            _ => self.core.memtable.read().locks.check_first(prepares, accesses).err(),
         }
     }
 
     fn clean_revision(&self, accesses: &[Access]) -> Result<Revision, LockHeld> {
-        let head = self.core.head.read();
-        head.locks.check(accesses.iter().cloned()).map(|()| head.registers.revision)
+        let memtable = self.core.memtable.read();
+        memtable.locks.check(accesses.iter().cloned()).map(|()| memtable.registers.revision)
     }
 
     fn is_restoring_whole(&self) -> bool {
@@ -143,7 +143,7 @@ impl StateMachine for SqliteStateMachine {
     }
 
     fn prepares(&self) -> u64 {
-        self.core.head.read().locks.prepares()
+        self.core.memtable.read().locks.prepares()
     }
 
     fn prepared_transactions(&self) -> usize {
@@ -155,7 +155,7 @@ impl StateMachine for SqliteStateMachine {
     }
 
     fn pinning_leases(&self) -> Vec<LeaseId> {
-        self.core.head.read().registers.pins.iter().map(|(_, lease)| lease).collect()
+        self.core.memtable.read().registers.pins.iter().map(|(_, lease)| lease).collect()
     }
 
     async fn count_leases(
@@ -175,21 +175,21 @@ impl StateMachine for SqliteStateMachine {
         let core = self.core.clone();
         let count = move || {
             let _permit = core.connections.permit()?;
-            let connection = core.open_reader(&core.body().path)?;
+            let connection = core.open_reader(&core.disk().path)?;
             count_ttls(&connection, &keys).map_err(|error| core.note_error(error))
         };
         Ok(own + runtime::spawn_blocking(count).await.unwrap_or_else(broken_task)?)
     }
 
     fn held_transactions(&self) -> Vec<LockHeld> {
-        self.core.head.read().locks.held()
+        self.core.memtable.read().locks.held()
     }
 
     fn future_outcomes(&self, after_ms: u64, id: aspen_core::TransactionId) -> usize {
-        let head = self.core.head.read();
-        let (clock_ms, floor_ms) = (head.registers.clock_ms, head.registers.abort_floor_ms);
+        let memtable = self.core.memtable.read();
+        let (clock_ms, floor_ms) = (memtable.registers.clock_ms, memtable.registers.abort_floor_ms);
         let is_ahead = id.begun_ms > clock_ms.max(floor_ms.saturating_add(1));
-        if is_ahead { head.locks.outcomes_after(after_ms.max(clock_ms)) } else { 0 }
+        if is_ahead { memtable.locks.outcomes_after(after_ms.max(clock_ms)) } else { 0 }
     }
 
     async fn validate(
@@ -210,7 +210,7 @@ impl StateMachine for SqliteStateMachine {
 
     async fn changes(&self, request: ChangesRequest) -> Result<Changes, StateError> {
         self.core.check_sound()?;
-        if let Some(changes) = self.core.head.read().changes(&request)? {
+        if let Some(changes) = self.core.memtable.read().changes(&request)? {
             return Ok(changes);
         }
         let (reply, answer) = oneshot::channel();
@@ -220,7 +220,7 @@ impl StateMachine for SqliteStateMachine {
 
     fn compacted_changes(&self, request: &ChangesRequest) -> Option<Changes> {
         self.core.check_sound().ok()?;
-        self.core.head.read().compacted_changes(request)
+        self.core.memtable.read().compacted_changes(request)
     }
 
     fn revisions(&self) -> watch::Receiver<Revision> {
@@ -252,7 +252,7 @@ impl StateMachine for SqliteStateMachine {
     }
 
     fn flushed(&self) -> AppliedState {
-        self.core.head.read().flushed.clone()
+        self.core.memtable.read().flushed.clone()
     }
 
     fn owed_bytes(&self) -> u64 {
@@ -313,7 +313,7 @@ impl StateMachine for SqliteStateMachine {
     }
 
     fn unconfirmed_copy(&self) -> Option<CopyId> {
-        let generation = self.core.head.read().generation;
+        let generation = self.core.memtable.read().generation;
         self.core.is_copy.load(Ordering::Acquire).then_some(CopyId(generation))
     }
 
@@ -374,7 +374,7 @@ impl StateMachine for SqliteStateMachine {
         let check = move || {
             let _permit = core.connections.permit()?;
             let mut faults =
-                core.files.held.checked(|| body::integrity::check_database(&core.body().path))?;
+                core.files.held.checked(|| disk::integrity::check_database(&core.disk().path))?;
             faults.extend(leases);
             let verified = snapshot.map(|file| SnapshotReader::verify(&file.path));
             faults.extend(verified.and_then(Result::err).map(|error| error.to_string()));
@@ -384,7 +384,7 @@ impl StateMachine for SqliteStateMachine {
     }
 
     fn head_bytes(&self) -> usize {
-        self.core.head.read().bytes()
+        self.core.memtable.read().bytes()
     }
 
     fn write_delays(&self) -> WriteDelays {

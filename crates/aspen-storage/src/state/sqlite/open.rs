@@ -11,20 +11,20 @@ use rusqlite::Connection;
 use tokio::sync::mpsc;
 
 use super::apply::applier::{self, Applier};
-use super::body::format::STATE_FORMAT;
-use super::body::registers::Registers;
-use super::body::schema::{self, Role, foreign};
 use super::close::OpenConnections;
-use super::compaction::vacuum::size_of_body;
+use super::compaction::vacuum::size_on_disk;
 use super::core::{FlushProgress, StateCore};
 use super::database_lock::DatabaseLock;
+use super::disk::format::STATE_FORMAT;
+use super::disk::registers::Registers;
+use super::disk::schema::{self, Role, foreign};
 use super::files::{Files, LOCK_TRIES};
 use super::flush::checkpoint::is_wal_long;
 use super::flush::flusher::Flusher;
 use super::flush::space::SpaceSample;
 use super::flush::throttle::Throttle;
 use super::flush::{stuck_checkpoint, timer};
-use super::head::layers::Head;
+use super::memtable::layers::Memtable;
 use super::read::disk_waits::DiskWaits;
 use super::read::pool::ReadPool;
 use super::rewrite::{require_room_for_rewrite, rewrite};
@@ -83,7 +83,7 @@ pub(super) fn open(
     let applier = Applier::new(group_state, registers.applied.clone(), reader);
     let revisions = watch::Sender::new(registers.revision);
     let prepared = AtomicUsize::new(locks.len());
-    let head = Head::new(registers, locks, generation, (&options).into());
+    let memtable = Memtable::new(registers, locks, generation, (&options).into());
     let core = Arc::new(StateCore {
         group,
         limits: Mutex::new((&options).into()),
@@ -94,7 +94,7 @@ pub(super) fn open(
         failures: Mutex::default(),
         upkeep: files.read_upkeep(),
         files,
-        head: RwLock::new(head),
+        memtable: RwLock::new(memtable),
         applier: Mutex::new(applier),
         prepared,
         resize_number,
@@ -107,7 +107,7 @@ pub(super) fn open(
             ..FlushProgress::default()
         }),
         throttle: Mutex::new(Throttle::new()),
-        size: Mutex::new(size_of_body(&writer)?),
+        size: Mutex::new(size_on_disk(&writer)?),
         pending_digest: Mutex::new(None),
         snapshot: Mutex::new(snapshot),
         connections: OpenConnections::new(),

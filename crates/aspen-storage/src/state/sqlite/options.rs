@@ -7,10 +7,10 @@ use crate::state::StateError;
 /// How many read connections a group may have; more contend for the same disk and memory.
 pub const READERS_MAX: usize = 8;
 
-/// The smallest head layer, in bytes: every flush costs a sync, so a smaller one is all syncs.
+/// The smallest memtable layer, in bytes: every flush costs a sync, so a smaller one is all syncs.
 pub const HEAD_BYTES_MIN: usize = 64 * 1024;
 
-/// What the head layer holds unless it is set, in bytes.
+/// What the memtable layer holds unless it is set, in bytes.
 pub const HEAD_BYTES_DEFAULT: usize = 24 * 1024 * 1024;
 
 /// How a SQLite state machine spends memory and time.

@@ -1,9 +1,9 @@
-//! Read-only SQL over the body.
+//! Read-only SQL over the on-disk state.
 //!
-//! A query sees the body in one read transaction, and only through temporary views of a connection
-//! of its own (`views`), so that nothing of it is in the file or in a snapshot. What only the head
-//! holds is flushed first; a stale query takes the body as it is, and so costs no sync and works
-//! while the disk is full.
+//! A query sees the on-disk state in one read transaction, and only through temporary views of a
+//! connection of its own (`views`), so that nothing of it is in the file or in a snapshot. What
+//! only the memtable holds is flushed first; a stale query takes the on-disk state as it is, and so
+//! costs no sync and works while the disk is full.
 //!
 //! `aspen-sql` restricts and runs the query. One over a `MemoryStore` has the same tables, which
 //! are filled for it (`memory`).
@@ -65,18 +65,18 @@ impl SqliteStateMachine {
         runtime::spawn_blocking(work).await.map_err(|_| closed())?
     }
 
-    /// Makes the body hold what a query must see; returns the revision that it must cover.
+    /// Makes the on-disk state hold what a query must see; returns the revision that it must cover.
     async fn flushed_for(&self, consistency: Consistency) -> Result<Revision, StateError> {
         if self.core.progress.borrow().closed {
             return Err(self.core.why_stopped());
         }
-        let (in_body, newest) = {
-            let head = self.core.head.read();
+        let (on_disk, newest) = {
+            let memtable = self.core.memtable.read();
             // Compaction moves no revision, but it is in force once it is applied.
-            let all_in_body = head.flushed == head.registers.applied;
-            (all_in_body.then_some(head.body_revision), head.registers.revision)
+            let all_on_disk = memtable.flushed == memtable.registers.applied;
+            (all_on_disk.then_some(memtable.disk_revision), memtable.registers.revision)
         };
-        match (consistency, in_body) {
+        match (consistency, on_disk) {
             (Consistency::Stale, _) => Ok(Revision::ZERO),
             (_, Some(revision)) => Ok(revision),
             (_, None) => self.ask_flush(FlushJob::Barrier).await.map(|_| newest),

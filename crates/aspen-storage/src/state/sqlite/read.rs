@@ -1,4 +1,4 @@
-//! Reads, scans and changes over head and body, on threads of their own.
+//! Reads, scans and changes over memtable and on-disk state, on threads of their own.
 
 pub(crate) mod changes;
 mod deleted_run;

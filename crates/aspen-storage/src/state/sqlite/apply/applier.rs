@@ -11,14 +11,14 @@ use aspen_core::{
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
-use super::tables::HeadTables;
+use super::tables::LayeredTables;
 use crate::state::apply::{self, apply_batch, log_batch};
-use crate::state::sqlite::body::ended_leases;
-use crate::state::sqlite::body::registers::Registers;
-use crate::state::sqlite::body::schema::keep_log_on_close;
 use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::disk::ended_leases;
+use crate::state::sqlite::disk::registers::Registers;
+use crate::state::sqlite::disk::schema::keep_log_on_close;
 use crate::state::sqlite::flush::flusher::FlushJob;
-use crate::state::sqlite::head::layers::{FrozenLayer, Head};
+use crate::state::sqlite::memtable::layers::{FrozenLayer, Memtable};
 use crate::state::{
     AppliedState, Entry, EntryPayload, GroupState, LeaseTerms, LeasedKeys, Position, Session,
     StateError, Tables, TransactionState,
@@ -31,26 +31,26 @@ pub(crate) struct ApplyJob {
 }
 
 /// The state that entries are applied to. The apply thread has it during a call; the flush thread
-/// takes it to freeze the head between two calls.
+/// takes it to freeze the memtable between two calls.
 pub(crate) struct Applier {
     group: GroupState,
     applied: AppliedState,
     /// `None` once the state is closed.
     connection: Option<Connection>,
-    /// Clients whose sessions may differ between the body and `group`.
+    /// Clients whose sessions may differ between the on-disk state and `group`.
     touched: BTreeSet<ClientId>,
-    /// Clients with a session in the body or in a frozen layer.
+    /// Clients with a session in the on-disk state or in a frozen layer.
     stored: BTreeSet<ClientId>,
-    /// Leases that may differ between the body and `group`.
+    /// Leases that may differ between the on-disk state and `group`.
     leases: BTreeMap<LeaseId, Option<LeaseTerms>>,
     /// The TTLs of leases that have ended since the last freeze.
     ended: BTreeMap<LeaseId, u64>,
-    /// Transactions over several shards that may differ between the body and `group`.
+    /// Transactions over several shards that may differ between the on-disk state and `group`.
     transactions: BTreeMap<TransactionId, Option<TransactionState>>,
-    /// Parts of such transactions that the body lacks.
+    /// Parts of such transactions that the on-disk state lacks.
     parts: Vec<TransactionPart>,
     /// Why nothing is applied any more. It is also set while a call runs: a call that never ended
-    /// has left half an entry's changes, which must not reach the body.
+    /// has left half an entry's changes, which must not reach the on-disk state.
     failed: Option<String>,
 }
 
@@ -107,7 +107,7 @@ impl Applier {
         core: &StateCore,
         entries: Vec<Entry>,
     ) -> Result<Vec<Vec<Reply>>, StateError> {
-        let mut tables = HeadTables::new(&mut self.group, core, connected(&self.connection)?);
+        let mut tables = LayeredTables::new(&mut self.group, core, connected(&self.connection)?);
         let mut replies = Vec::with_capacity(entries.len());
         for entry in entries {
             let mut answers = Vec::new();
@@ -128,61 +128,66 @@ impl Applier {
         Ok(replies)
     }
 
-    /// Shows readers what was applied, and freezes the head when it is full. Returns whether a
+    /// Shows readers what was applied, and freezes the memtable when it is full. Returns whether a
     /// flush has become due.
     fn publish(&mut self, core: &StateCore) -> bool {
         let leases = self.group.leases.take_changes();
         if !leases.is_empty() {
             core.note_leases(&self.group);
         }
-        let mut head = core.head.write();
-        head.trim_blocks();
-        debug_assert!(head.registers.revision <= self.group.revision);
-        debug_assert!(self.group.horizon <= self.group.revision.max(head.registers.horizon));
-        head.registers = Registers::new(&self.group, &self.applied);
+        let mut memtable = core.memtable.write();
+        memtable.trim_blocks();
+        debug_assert!(memtable.registers.revision <= self.group.revision);
+        debug_assert!(self.group.horizon <= self.group.revision.max(memtable.registers.horizon));
+        memtable.registers = Registers::new(&self.group, &self.applied);
         core.leases.feed(&leases);
         self.leases.extend(leases);
         self.ended.extend(self.group.leases.take_ended());
         let transactions = self.group.transactions.take_changes();
         if !transactions.is_empty() {
-            head.locks.follow(&transactions);
-            core.count_prepared(&head);
+            memtable.locks.follow(&transactions);
+            core.count_prepared(&memtable);
             self.transactions.extend(transactions);
             self.parts.extend(self.group.transactions.take_parts());
         }
-        let fill = core.fill(&head.active);
+        let fill = core.fill(&memtable.active);
         let is_due = core.throttle.lock().is_due(fill)
-            || head.active.bytes() as u64 >= core.space.memtable_bytes_max();
-        (is_due || runtime::buggify("state-freeze-early")) && self.freeze(core, &mut head).is_some()
+            || memtable.active.bytes() as u64 >= core.space.memtable_bytes_max();
+        (is_due || runtime::buggify("state-freeze-early"))
+            && self.freeze(core, &mut memtable).is_some()
     }
 
     /// Moves the active layer to the frozen place, if that is free and there is anything to move.
-    pub(crate) fn freeze(&mut self, core: &StateCore, head: &mut Head) -> Option<Arc<FrozenLayer>> {
-        if head.frozen.is_some() || self.failed.is_some() || head.flushed == self.applied {
+    pub(crate) fn freeze(
+        &mut self,
+        core: &StateCore,
+        memtable: &mut Memtable,
+    ) -> Option<Arc<FrozenLayer>> {
+        if memtable.frozen.is_some() || self.failed.is_some() || memtable.flushed == self.applied {
             return None;
         }
-        let fill = core.fill(&head.active);
+        let fill = core.fill(&memtable.active);
         core.throttle.lock().note_frozen(fill, runtime::now());
-        debug_assert!(head.queued.is_none(), "a newer layer would be flushed first");
-        head.frozen = Some(self.take_active(head));
-        head.frozen.clone()
+        debug_assert!(memtable.queued.is_none(), "a newer layer would be flushed first");
+        memtable.frozen = Some(self.take_active(memtable));
+        memtable.frozen.clone()
     }
 
     /// Freezes the active layer even during a flush, unless another layer is already queued.
-    pub(crate) fn freeze_or_queue(&mut self, core: &StateCore, head: &mut Head) {
-        self.freeze(core, head);
+    pub(crate) fn freeze_or_queue(&mut self, core: &StateCore, memtable: &mut Memtable) {
+        self.freeze(core, memtable);
         let is_older = |frozen: &Arc<FrozenLayer>| frozen.registers.applied != self.applied;
-        if head.queued.is_none() && head.frozen.as_ref().is_some_and(is_older) {
-            head.queued = Some(self.take_active(head));
+        if memtable.queued.is_none() && memtable.frozen.as_ref().is_some_and(is_older) {
+            memtable.queued = Some(self.take_active(memtable));
         }
     }
 
-    fn take_active(&mut self, head: &mut Head) -> Arc<FrozenLayer> {
+    fn take_active(&mut self, memtable: &mut Memtable) -> Arc<FrozenLayer> {
         debug_assert!(self.failed.is_none(), "a partly applied entry would be flushed");
-        debug_assert!(head.registers.applied == self.applied, "entries are not published yet");
+        debug_assert!(memtable.registers.applied == self.applied, "entries are not published yet");
         Arc::new(FrozenLayer {
-            layer: std::mem::take(&mut head.active),
-            registers: head.registers.clone(),
+            layer: std::mem::take(&mut memtable.active),
+            registers: memtable.registers.clone(),
             sessions: self.changed_sessions(),
             leases: std::mem::take(&mut self.leases),
             ended: std::mem::take(&mut self.ended),
@@ -230,8 +235,9 @@ impl Applier {
         core: &StateCore,
         leases: &[LeaseId],
     ) -> Result<Vec<Option<u64>>, StateError> {
-        // Taken before the body is read, which has the layer once the head has dropped it.
-        let frozen: Vec<_> = core.head.read().frozen_layers().cloned().collect();
+        // Taken before the on-disk state is read, which has the layer once the memtable has dropped
+        // it.
+        let frozen: Vec<_> = core.memtable.read().frozen_layers().cloned().collect();
         let ttl_of = |lease: &LeaseId| {
             let in_force = self.group.leases.exported_ttl_ms(*lease);
             let in_frozen = || frozen.iter().find_map(|layer| layer.ended.get(lease));
@@ -254,7 +260,7 @@ impl Applier {
         let Some(count) = self.group.leases.get(&lease).map(|granted| granted.keys) else {
             return Ok(None);
         };
-        let tables = HeadTables::new(&mut self.group, core, connected(&self.connection)?);
+        let tables = LayeredTables::new(&mut self.group, core, connected(&self.connection)?);
         let keys = if keys_max == 0 { Vec::new() } else { tables.leased(lease, keys_max)? };
         Ok(Some(LeasedKeys { count, keys }))
     }
@@ -266,14 +272,14 @@ impl Applier {
         reads: &[ReadConflict],
         prepares: u64,
     ) -> Result<Validation, StateError> {
-        // The reader's `prepares` refers to the head's lock table, which numbers its locks
+        // The reader's `prepares` refers to the memtable's lock table, which numbers its locks
         // differently from `group`.
         let held =
-            core.head.read().locks.check_first(prepares, reads.iter().map(Access::of_conflict));
+            core.memtable.read().locks.check_first(prepares, reads.iter().map(Access::of_conflict));
         if let Err(held) = held {
             return Ok(Validation::Refused(held.into()));
         }
-        let tables = HeadTables::new(&mut self.group, core, connected(&self.connection)?);
+        let tables = LayeredTables::new(&mut self.group, core, connected(&self.connection)?);
         apply::validate(&tables, reads, 0)
     }
 
@@ -287,7 +293,7 @@ impl Applier {
         let mut faults = Vec::new();
         let counted: Vec<(LeaseId, usize)> =
             self.group.leases.iter().map(|(lease, granted)| (*lease, granted.keys)).collect();
-        let tables = HeadTables::new(&mut self.group, core, connected(&self.connection)?);
+        let tables = LayeredTables::new(&mut self.group, core, connected(&self.connection)?);
         for (lease, keys) in counted {
             let found = tables.leased(lease, usize::MAX)?.len();
             if found != keys {
@@ -298,8 +304,8 @@ impl Applier {
     }
 
     /// Continues from the state of a snapshot.
-    pub(crate) fn replace(&mut self, group: GroupState, applied: AppliedState, body: Connection) {
-        *self = Self::new(group, applied, body);
+    pub(crate) fn replace(&mut self, group: GroupState, applied: AppliedState, disk: Connection) {
+        *self = Self::new(group, applied, disk);
     }
 
     /// Refuses all further entries.
@@ -312,13 +318,14 @@ impl Applier {
         self.failed.as_deref() == Some(why)
     }
 
-    /// Closing the body, as the last to have it open, leaves its write-ahead log as it is.
+    /// Closing the on-disk state, as the last to have it open, leaves its write-ahead log as it is.
     pub(crate) fn keep_log_on_close(&self) {
         self.connection.iter().for_each(keep_log_on_close);
     }
 
-    /// Closes the body. Nothing of SQLite may be left for a thread to free later: a process that
-    /// forks after closing would inherit SQLite's global mutex while that thread holds it.
+    /// Closes the on-disk state. Nothing of SQLite may be left for a thread to free later: a
+    /// process that forks after closing would inherit SQLite's global mutex while that thread holds
+    /// it.
     pub(crate) fn disconnect(&mut self) {
         self.connection = None;
     }

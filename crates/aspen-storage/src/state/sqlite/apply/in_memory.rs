@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use super::applier::{self, Applier};
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::flush::flusher::FlushJob;
-use crate::state::sqlite::head::layers::Head;
+use crate::state::sqlite::memtable::layers::Memtable;
 use crate::state::{Entry, EntryPayload, StateError};
 
 /// Above every revision: changes that readers do not see yet count too.
@@ -45,55 +45,55 @@ fn is_small(core: &StateCore, applier: &Applier, entries: &[Entry]) -> bool {
         return false;
     }
     let Ok(batch) = applier::decode(bytes) else { return false };
-    let head = core.head.read();
+    let memtable = core.memtable.read();
     // If a key is evicted before it is changed, its row is read after all.
     batch.proposals.len() <= PROPOSALS_MAX
-        && batch.proposals.iter().all(|it| is_known(&head, applier, it))
+        && batch.proposals.iter().all(|it| is_known(&memtable, applier, it))
 }
 
 /// Whether everything that a proposal needs is in memory.
-fn is_known(head: &Head, applier: &Applier, proposal: &Proposal) -> bool {
+fn is_known(memtable: &Memtable, applier: &Applier, proposal: &Proposal) -> bool {
     let transaction = match &proposal.command {
         Command::Transaction(transaction) => Some(transaction),
         Command::Commit(CommitStep::Finish { id, commit: true }) => applier.prepared(*id),
         Command::Commit(step) => step.transaction(),
-        Command::Internal(command) => return is_known_internal(head, command),
+        Command::Internal(command) => return is_known_internal(memtable, command),
         _ => return false,
     };
-    transaction.is_none_or(|transaction| has_keys_of(head, transaction))
+    transaction.is_none_or(|transaction| has_keys_of(memtable, transaction))
 }
 
-fn is_known_internal(head: &Head, command: &InternalCommand) -> bool {
+fn is_known_internal(memtable: &Memtable, command: &InternalCommand) -> bool {
     let InternalCommand::Etcd(EtcdCommand::Txn(steps)) = command else {
         return matches!(command, InternalCommand::StartTtls { .. });
     };
-    let is_known = |keys: &Keys| matches!(keys, Keys::One(key) if has_summary(head, key));
+    let is_known = |keys: &Keys| matches!(keys, Keys::One(key) if has_summary(memtable, key));
     steps.iter().all(|step| match step {
         Step::If { conditions, .. } => {
             conditions.iter().all(|it| !it.needs_value() && is_known(&it.keys))
         }
-        Step::Put { key, value, .. } => value.is_some() && has_summary(head, key),
+        Step::Put { key, value, .. } => value.is_some() && has_summary(memtable, key),
         Step::Delete(keys) => is_known(keys),
         Step::Skip(_) | Step::CheckLease(_) | Step::CheckRevision(_) => true,
     })
 }
 
-fn has_summary(head: &Head, key: &Key) -> bool {
-    head.body_revision == Revision::ZERO || head.summary(key).is_some()
+fn has_summary(memtable: &Memtable, key: &Key) -> bool {
+    memtable.disk_revision == Revision::ZERO || memtable.summary(key).is_some()
 }
 
-fn has_keys_of(head: &Head, transaction: &Transaction) -> bool {
-    // An empty body needs no lookups.
-    let is_empty = head.body_revision == Revision::ZERO;
-    let has_value = |key| is_empty || head.at(key, NEWEST).is_some();
+fn has_keys_of(memtable: &Memtable, transaction: &Transaction) -> bool {
+    // An empty on-disk state needs no lookups.
+    let is_empty = memtable.disk_revision == Revision::ZERO;
+    let has_value = |key| is_empty || memtable.at(key, NEWEST).is_some();
     let mut operations = transaction.success.iter().chain(&transaction.failure);
     transaction.compares.iter().all(|compare| has_value(&compare.key))
         && transaction.read_conflicts.iter().all(|read| match read {
-            ReadConflict::Key { key, .. } => has_summary(head, key),
+            ReadConflict::Key { key, .. } => has_summary(memtable, key),
             ReadConflict::Range { .. } => false,
         })
         && operations.all(|operation| match operation {
-            Operation::Put { key, .. } | Operation::Delete { key } => has_summary(head, key),
+            Operation::Put { key, .. } | Operation::Delete { key } => has_summary(memtable, key),
             _ => false,
         })
 }

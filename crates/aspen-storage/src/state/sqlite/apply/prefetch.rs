@@ -22,9 +22,9 @@ const PREFETCH_KEYS_MIN: usize = 3;
 pub(crate) async fn prefetch(core: &StateCore, pool: &ReadPool, entries: &[Entry]) {
     let mut keys = written_keys(entries);
     let (generation, flushed) = {
-        let head = core.head.read();
-        keys.retain(|key| head.summary(key).is_none());
-        (head.generation, head.flushed.clone())
+        let memtable = core.memtable.read();
+        keys.retain(|key| memtable.summary(key).is_none());
+        (memtable.generation, memtable.flushed.clone())
     };
     if keys.len() < PREFETCH_KEYS_MIN {
         return;
@@ -33,12 +33,12 @@ pub(crate) async fn prefetch(core: &StateCore, pool: &ReadPool, entries: &[Entry
     keys.sort_unstable();
     keys.dedup();
     let found = pool.summaries(&keys).await;
-    let mut head = core.head.write();
-    // Unless a flush has ended, any version that the readers have missed is still in the head.
-    if head.generation == generation && head.flushed == flushed {
+    let mut memtable = core.memtable.write();
+    // Unless a flush has ended, any version that the readers have missed is still in the memtable.
+    if memtable.generation == generation && memtable.flushed == flushed {
         for (key, summary) in found {
-            if head.summary(&key).is_none() {
-                head.summaries.insert(key, summary);
+            if memtable.summary(&key).is_none() {
+                memtable.summaries.insert(key, summary);
             }
         }
     }

@@ -4,20 +4,20 @@ use aspen_core::{Key, KeyRange, Revision, ScanOrder};
 use rusqlite::params;
 
 use crate::state::StateError;
-use crate::state::sqlite::body::sql::{blob_of, from_sql, revision_in, revision_out};
-use crate::state::sqlite::read::view::{BodyView, stored_key};
+use crate::state::sqlite::disk::sql::{blob_of, from_sql, revision_in, revision_out};
+use crate::state::sqlite::read::view::{DiskView, stored_key};
 
 /// How many rows the first attempt reads in each of the two searches.
 const ROWS_FIRST: usize = 4096;
 
-/// The first key of the range, in key order, that the body saw changed after `revision`, with its
-/// newest change there.
+/// The first key of the range, in key order, that the on-disk state saw changed after `revision`,
+/// with its newest change there.
 ///
 /// There are two searches: through the range's rows, and through the changes since the revision.
 /// Either can be long while the other is short, so both get a growing budget in turn, and the total
 /// stays within a small multiple of the cheaper one.
 pub(crate) fn changed_after(
-    view: &BodyView<'_>,
+    view: &DiskView<'_>,
     range: &KeyRange,
     revision: Revision,
 ) -> Result<Option<(Key, Revision)>, StateError> {
@@ -39,7 +39,7 @@ enum SearchResult {
 }
 
 fn through_range(
-    view: &BodyView<'_>,
+    view: &DiskView<'_>,
     range: &KeyRange,
     revision: Revision,
     rows_max: usize,
@@ -58,7 +58,7 @@ fn through_range(
 }
 
 fn through_changes(
-    view: &BodyView<'_>,
+    view: &DiskView<'_>,
     range: &KeyRange,
     revision: Revision,
     rows_max: usize,

@@ -1,4 +1,4 @@
-//! [`Tables`] over head and body, for the apply thread.
+//! [`Tables`] over memtable and on-disk state, for the apply thread.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use rusqlite::Connection;
 
 use super::range_conflicts;
 use crate::state::sqlite::core::StateCore;
-use crate::state::sqlite::head::layers::Head;
+use crate::state::sqlite::memtable::layers::Memtable;
 use crate::state::sqlite::read::disk_waits::DiskWaits;
 use crate::state::sqlite::read::scan::{LazyView, ScanSpec, detached, scan};
 use crate::state::{GroupState, Live, StateError, Summary, Tables, Version};
@@ -17,28 +17,28 @@ use crate::state::{GroupState, Live, StateError, Summary, Tables, Version};
 /// Above every revision: changes of the entry being applied are seen too.
 const NEWEST: Revision = Revision::new(u64::MAX);
 
-/// How many changes enter the head before readers get its lock. They wait for it on async workers,
-/// which must go on sending heartbeats during a large delete.
+/// How many changes enter the memtable before readers get its lock. They wait for it on async
+/// workers, which must go on sending heartbeats during a large delete.
 const COMMIT_BATCH_KEYS: usize = 1_024;
 
-/// The tables for one call of apply. Changes go to the head at once; readers do not see them before
-/// the registers are published.
-pub(crate) struct HeadTables<'a> {
+/// The tables for one call of apply. Changes go to the memtable at once; readers do not see them
+/// before the registers are published.
+pub(crate) struct LayeredTables<'a> {
     group: &'a mut GroupState,
-    head: &'a RwLock<Head>,
+    memtable: &'a RwLock<Memtable>,
     disk_waits: &'a DiskWaits,
     view: RefCell<LazyView<'a>>,
 }
 
-impl<'a> HeadTables<'a> {
+impl<'a> LayeredTables<'a> {
     pub(crate) fn new(
         group: &'a mut GroupState,
         core: &'a StateCore,
         connection: &'a Connection,
     ) -> Self {
-        let StateCore { head, disk_waits, .. } = core;
-        let view = LazyView::new(connection, head.read().keys.clone());
-        Self { group, head, disk_waits, view: RefCell::new(view) }
+        let StateCore { memtable, disk_waits, .. } = core;
+        let view = LazyView::new(connection, memtable.read().keys.clone());
+        Self { group, memtable, disk_waits, view: RefCell::new(view) }
     }
 
     /// A deletion that the horizon has passed is removed some time later, at another time on every
@@ -47,17 +47,17 @@ impl<'a> HeadTables<'a> {
         is_live || mod_revision > self.group.horizon
     }
 
-    /// A key's newest row in the body, which holds everything up to `body_revision`.
-    fn summary_in_body(
+    /// A key's newest row in the on-disk state, which holds everything up to `disk_revision`.
+    fn summary_on_disk(
         &self,
         key: &Key,
-        body_revision: Revision,
+        disk_revision: Revision,
     ) -> Result<Option<Summary>, StateError> {
-        if body_revision == Revision::ZERO {
+        if disk_revision == Revision::ZERO {
             return Ok(None);
         }
         let mut view = self.view.borrow_mut();
-        let view = view.covering(body_revision)?;
+        let view = view.covering(disk_revision)?;
         self.disk_waits.time(|| view.newest_summary(key.as_bytes()))
     }
 
@@ -78,7 +78,7 @@ impl<'a> HeadTables<'a> {
             with_values,
             keys: limit,
         };
-        scan(self.head, &mut self.view.borrow_mut(), spec, &mut |entry| {
+        scan(self.memtable, &mut self.view.borrow_mut(), spec, &mut |entry| {
             // The memtable and the sessions keep these, and would keep whole blocks with them.
             entries.push(detached(entry));
             entries.len() < limit
@@ -86,15 +86,15 @@ impl<'a> HeadTables<'a> {
         Ok(entries)
     }
 
-    /// The newest version of a key in the head, or the revision that a view of the body must cover
-    /// to find it.
-    fn in_head(&self, key: &Key) -> Result<Version, Revision> {
-        let head = self.head.read();
-        head.at(key, NEWEST).cloned().ok_or(head.body_revision)
+    /// The newest version of a key in the memtable, or the revision that a view of the on-disk
+    /// state must cover to find it.
+    fn in_memtable(&self, key: &Key) -> Result<Version, Revision> {
+        let memtable = self.memtable.read();
+        memtable.at(key, NEWEST).cloned().ok_or(memtable.disk_revision)
     }
 }
 
-impl Tables for HeadTables<'_> {
+impl Tables for LayeredTables<'_> {
     fn group(&self) -> &GroupState {
         self.group
     }
@@ -104,12 +104,12 @@ impl Tables for HeadTables<'_> {
     }
 
     fn latest(&self, key: &Key) -> Result<Option<Version>, StateError> {
-        let version = match self.in_head(key) {
+        let version = match self.in_memtable(key) {
             Ok(version) => Some(version),
             Err(Revision::ZERO) => None,
-            Err(body_revision) => {
+            Err(disk_revision) => {
                 let mut view = self.view.borrow_mut();
-                let view = view.covering(body_revision)?;
+                let view = view.covering(disk_revision)?;
                 match self.disk_waits.time(|| view.newest(key.as_bytes()))? {
                     Some(state) => Some(view.version(state)?),
                     None => None,
@@ -120,13 +120,13 @@ impl Tables for HeadTables<'_> {
     }
 
     fn latest_summary(&self, key: &Key) -> Result<Option<Summary>, StateError> {
-        let (in_head, body_revision) = {
-            let head = self.head.read();
-            (head.summary(key), head.body_revision)
+        let (in_memtable, disk_revision) = {
+            let memtable = self.memtable.read();
+            (memtable.summary(key), memtable.disk_revision)
         };
-        let summary = match in_head {
+        let summary = match in_memtable {
             Some(summary) => Some(summary),
-            None => self.summary_in_body(key, body_revision)?,
+            None => self.summary_on_disk(key, disk_revision)?,
         };
         Ok(summary.filter(|it| self.is_visible(it.mod_revision, it.live.is_some())))
     }
@@ -148,40 +148,40 @@ impl Tables for HeadTables<'_> {
         range: &KeyRange,
         revision: Revision,
     ) -> Result<Option<(Key, Revision)>, StateError> {
-        let (in_head, body_revision) = {
-            let head = self.head.read();
-            (head.changed_after(range, revision), head.body_revision)
+        let (in_memtable, disk_revision) = {
+            let memtable = self.memtable.read();
+            (memtable.changed_after(range, revision), memtable.disk_revision)
         };
-        if range.is_empty() || revision >= body_revision {
-            return Ok(in_head);
+        if range.is_empty() || revision >= disk_revision {
+            return Ok(in_memtable);
         }
         let mut view = self.view.borrow_mut();
-        let in_body =
-            range_conflicts::changed_after(view.covering(body_revision)?, range, revision)?;
-        Ok(match (in_head, in_body) {
-            // For one key the head's change is the newer one.
-            (Some(head), Some(body)) if body.0 < head.0 => Some(body),
-            (Some(head), _) => Some(head),
-            (None, body) => body,
+        let on_disk =
+            range_conflicts::changed_after(view.covering(disk_revision)?, range, revision)?;
+        Ok(match (in_memtable, on_disk) {
+            // For one key the memtable's change is the newer one.
+            (Some(memtable), Some(disk)) if disk.0 < memtable.0 => Some(disk),
+            (Some(memtable), _) => Some(memtable),
+            (None, disk) => disk,
         })
     }
 
     fn leased(&self, lease: LeaseId, limit: usize) -> Result<Vec<Key>, StateError> {
         loop {
-            let body_revision = self.head.read().body_revision;
+            let disk_revision = self.memtable.read().disk_revision;
             let mut view = self.view.borrow_mut();
-            let (in_body, seen) = match body_revision {
+            let (on_disk, seen) = match disk_revision {
                 Revision::ZERO => (Vec::new(), Revision::ZERO),
                 _ => {
-                    let view = view.covering(body_revision)?;
+                    let view = view.covering(disk_revision)?;
                     (view.leased(lease)?, view.revision)
                 }
             };
-            let head = self.head.read();
-            // A flush that has ended since has moved changes from the head to the body, which the
-            // view does not see.
-            if head.body_revision <= seen {
-                return Ok(head.leased(lease, in_body).into_iter().take(limit).collect());
+            let memtable = self.memtable.read();
+            // A flush that has ended since has moved changes from the memtable to the on-disk
+            // state, which the view does not see.
+            if memtable.disk_revision <= seen {
+                return Ok(memtable.leased(lease, on_disk).into_iter().take(limit).collect());
             }
         }
     }
@@ -191,23 +191,23 @@ impl Tables for HeadTables<'_> {
         revision: Revision,
         changes: BTreeMap<Key, Option<Live>>,
     ) -> Result<(), StateError> {
-        let (mut changes, mut head) = (changes.into_iter(), self.head.write());
+        let (mut changes, mut memtable) = (changes.into_iter(), self.memtable.write());
         while changes.len() > COMMIT_BATCH_KEYS {
-            head.active.commit(revision, changes.by_ref().take(COMMIT_BATCH_KEYS));
-            RwLockWriteGuard::bump(&mut head);
+            memtable.active.commit(revision, changes.by_ref().take(COMMIT_BATCH_KEYS));
+            RwLockWriteGuard::bump(&mut memtable);
         }
-        head.active.commit(revision, changes);
+        memtable.active.commit(revision, changes);
         Ok(())
     }
 
     fn load(&mut self, versions: Vec<(Key, Version)>) -> Result<(), StateError> {
-        self.head.write().load(self.group.revision.next(), versions);
+        self.memtable.write().load(self.group.revision.next(), versions);
         Ok(())
     }
 
     fn compact(&mut self, _horizon: Revision) -> Result<(), StateError> {
-        // The registers carry the horizon to the body, which removes what lies below it after the
-        // next flush.
+        // The registers carry the horizon to the on-disk state, which removes what lies below it
+        // after the next flush.
         Ok(())
     }
 }

@@ -18,7 +18,7 @@ use super::page::{DatabaseId, FileKind, PAGE_BYTES, Page, TRAILER_BYTES};
 use super::read_errors::{Verdict, elsewhere, judge};
 use super::wal::{FRAME_BYTES, FRAME_HEADER_BYTES, HEADER_BYTES};
 use crate::state::StateError;
-use crate::state::sqlite::body::sql::from_sql;
+use crate::state::sqlite::disk::sql::from_sql;
 
 const NAME: &CStr = c"aspen";
 

@@ -18,7 +18,7 @@ use super::read_errors::{Verdict, elsewhere, judge};
 use super::vfs::database_id;
 use crate::state::StateError;
 use crate::state::error::from_io;
-use crate::state::sqlite::body::sql::from_sql;
+use crate::state::sqlite::disk::sql::from_sql;
 
 /// Magic, version, page size, checkpoint count, two salts and two checksums.
 pub(super) const HEADER_BYTES: usize = 32;

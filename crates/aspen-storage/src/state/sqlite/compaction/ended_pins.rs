@@ -4,7 +4,7 @@ use aspen_core::Revision;
 use rusqlite::{Connection, params};
 
 use super::history::{CHUNK_ROWS, unsynced};
-use crate::state::sqlite::body::sql::{from_sql, revision_in, revision_out};
+use crate::state::sqlite::disk::sql::{from_sql, revision_in, revision_out};
 use crate::state::{PinTable, StateError};
 
 /// The progress of the removal. It goes through `pinned`, a chunk at a time, whenever a pin has

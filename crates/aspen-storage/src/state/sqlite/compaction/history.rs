@@ -1,11 +1,11 @@
-//! The removal of history at or below the horizon from the body, except what a pin reads.
+//! The removal of history at or below the horizon from the on-disk state, except what a pin reads.
 
 use aspen_core::Revision;
 use rusqlite::{Connection, params};
 
 use crate::state::fault_point::FaultPoint;
-use crate::state::sqlite::body::keys::undo_value_sql;
-use crate::state::sqlite::body::sql::{from_sql, revision_in, revision_out};
+use crate::state::sqlite::disk::keys::undo_value_sql;
+use crate::state::sqlite::disk::sql::{from_sql, revision_in, revision_out};
 use crate::state::sqlite::flush::write::{in_transaction, without_sync};
 use crate::state::{PinTable, StateError};
 

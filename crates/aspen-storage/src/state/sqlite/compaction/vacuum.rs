@@ -3,9 +3,9 @@
 use rusqlite::Connection;
 
 use super::history::unsynced;
-use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::checksums::page::PAGE_BYTES;
 use crate::state::sqlite::checksums::wal;
+use crate::state::sqlite::disk::sql::from_sql;
 use crate::state::{StateError, StateSize};
 
 /// Pages that one transaction frees, 4 MB: few enough that a flush never waits long behind it.
@@ -52,7 +52,7 @@ pub(crate) fn vacuum_chunk(connection: &Connection, room_bytes: u64) -> Result<u
     Ok(free.saturating_sub(count(connection, "freelist_count")?) as usize)
 }
 
-pub(crate) fn size_of_body(connection: &Connection) -> Result<StateSize, StateError> {
+pub(crate) fn size_on_disk(connection: &Connection) -> Result<StateSize, StateError> {
     let page_bytes = u64::from(count(connection, "page_size")?);
     let total_bytes = u64::from(count(connection, "page_count")?) * page_bytes;
     let free_bytes = u64::from(count(connection, "freelist_count")?) * page_bytes;

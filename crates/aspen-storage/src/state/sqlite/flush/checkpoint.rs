@@ -9,10 +9,10 @@ use rusqlite::Connection;
 use crate::state::StateError;
 use crate::state::error::from_io;
 use crate::state::fault_point::FaultPoint;
-use crate::state::sqlite::body::schema::{BUSY_WAIT, WAL_BYTES_KEPT};
-use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::checksums::page::PAGE_BYTES;
 use crate::state::sqlite::checksums::wal;
+use crate::state::sqlite::disk::schema::{BUSY_WAIT, WAL_BYTES_KEPT};
+use crate::state::sqlite::disk::sql::from_sql;
 
 /// Pages in the write-ahead log that are worth a checkpoint: 128 MB. More lets a page that changes
 /// again and again be copied once; fewer keep the log short, and with it opening after a crash.

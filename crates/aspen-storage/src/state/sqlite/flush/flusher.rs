@@ -1,4 +1,4 @@
-//! The flush thread: the only writer of the body.
+//! The flush thread: the only writer of the on-disk state.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -16,17 +16,17 @@ use super::write::{OldValues, write_frozen};
 use super::writeback::Writeback;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::account::Purpose;
-use crate::state::sqlite::body::schema::keep_log_on_close;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
-use crate::state::sqlite::compaction::vacuum::size_of_body;
+use crate::state::sqlite::compaction::vacuum::size_on_disk;
 use crate::state::sqlite::core::StateCore;
-use crate::state::sqlite::head::layers::FrozenLayer;
+use crate::state::sqlite::disk::schema::keep_log_on_close;
+use crate::state::sqlite::memtable::layers::FrozenLayer;
 use crate::state::sqlite::snapshot::install;
 use crate::state::{AppliedState, StateError};
 
 /// A request to the flush thread.
 pub(crate) enum FlushJob {
-    /// The head was frozen because it is full.
+    /// The memtable was frozen because it is full.
     Frozen,
     /// Changes have waited long enough.
     Due,
@@ -79,7 +79,7 @@ impl Flusher {
 
     /// One step of the flush thread.
     pub(crate) fn step(&mut self, jobs: &mut Vec<FlushJob>) {
-        // The state machine is gone; the log holds what the body does not.
+        // The state machine is gone; the log holds what the on-disk state does not.
         let Some(core) = self.core.upgrade() else { return };
         // A thread cannot get its priority back, so the choice is made for each step.
         let is_urgent = core.is_large() || core.throttle.lock().is_urgent();
@@ -118,7 +118,7 @@ impl Flusher {
             FlushJob::Barrier(reply) => {
                 let mut result = Ok(AppliedState::default());
                 self.report(core, |it| {
-                    result = it.flush_all(core).map(|()| core.head.read().flushed.clone());
+                    result = it.flush_all(core).map(|()| core.memtable.read().flushed.clone());
                     result.clone().map(|_| ())
                 });
                 let _ = reply.send(result);
@@ -167,22 +167,22 @@ impl Flusher {
         core.announce(result.is_err());
     }
 
-    /// Flushes the frozen layer and no further one: a head that fills faster than it is flushed
+    /// Flushes the frozen layer and no further one: a memtable that fills faster than it is flushed
     /// would keep barriers and checkpoints waiting for ever.
     fn flush_frozen(&mut self, core: &StateCore) -> Result<(), StateError> {
         core.frozen().map_or(Ok(()), |frozen| self.flush(core, frozen))
     }
 
-    /// Flushes the layers that are frozen now, but stops once the body is at `last`.
+    /// Flushes the layers that are frozen now, but stops once the on-disk state is at `last`.
     fn flush_layers(
         &mut self,
         core: &StateCore,
         last: Option<&AppliedState>,
     ) -> Result<(), StateError> {
         core.check_sound()?;
-        let layers = core.head.read().frozen_layers().count();
+        let layers = core.memtable.read().frozen_layers().count();
         (0..layers)
-            .take_while(|_| last != Some(&core.head.read().flushed))
+            .take_while(|_| last != Some(&core.memtable.read().flushed))
             .try_for_each(|_| self.flush_frozen(core))
     }
 
@@ -192,7 +192,7 @@ impl Flusher {
         let mut applier = core.applier.lock();
         applier.check_running()?;
         // Does nothing if the apply thread has frozen the rest meanwhile.
-        applier.freeze(core, &mut core.head.write());
+        applier.freeze(core, &mut core.memtable.write());
         drop(applier);
         self.flush_frozen(core)
     }
@@ -206,8 +206,8 @@ impl Flusher {
 
     /// Writes one frozen layer and releases it. After a failure it is kept for the next try.
     fn flush(&mut self, core: &StateCore, frozen: Arc<FrozenLayer>) -> Result<(), StateError> {
-        // An earlier job must not carry the body past the state of a digest.
-        let flushed = core.head.read().flushed.clone();
+        // An earlier job must not carry the on-disk state past the state of a digest.
+        let flushed = core.memtable.read().flushed.clone();
         let digest = core.pending_digest.lock().take_if(|digest| digest.applied == flushed);
         if let Some(digest) = digest {
             digest.start(core, Ok(()));
@@ -216,19 +216,20 @@ impl Flusher {
         self.chunks_owed += chunks_owed(&frozen.layer);
         keep_warm(core, &frozen);
         let layer = {
-            let mut head = core.head.write();
-            debug_assert!(head.frozen.as_ref().is_some_and(|it| Arc::ptr_eq(it, &frozen)));
-            debug_assert!(head.body_revision <= frozen.registers.revision);
-            // The body first, the head second: a reader finds every change in one of them.
-            head.flushed = frozen.registers.applied.clone();
-            head.body_revision = frozen.registers.revision;
+            let mut memtable = core.memtable.write();
+            debug_assert!(memtable.frozen.as_ref().is_some_and(|it| Arc::ptr_eq(it, &frozen)));
+            debug_assert!(memtable.disk_revision <= frozen.registers.revision);
+            // The on-disk state first, the memtable second: a reader finds every change in one of
+            // them.
+            memtable.flushed = frozen.registers.applied.clone();
+            memtable.disk_revision = frozen.registers.revision;
             core.throttle.lock().note_flushed(runtime::now());
-            let next = head.queued.take();
+            let next = memtable.queued.take();
             if let Some(next) = &next {
-                let (fill, active_fill) = (core.fill(&next.layer), core.fill(&head.active));
+                let (fill, active_fill) = (core.fill(&next.layer), core.fill(&memtable.active));
                 core.throttle.lock().note_dequeued(fill, active_fill, runtime::now());
             }
-            std::mem::replace(&mut head.frozen, next)
+            std::mem::replace(&mut memtable.frozen, next)
         };
         core.announce(false);
         FaultPoint::FlushShown.reach();
@@ -243,8 +244,8 @@ impl Flusher {
         maintenance.keep_wal_short()?;
         core.throttle.lock().activity = Activity::Flush;
         let (writer, before) = (maintenance.writer, wal_pages(maintenance.writer)?);
-        // Warm versions are those of the body until the layer has reached it.
-        let known = |key: &Key| core.head.read().warm.get(key).cloned();
+        // Warm versions are those of the on-disk state until the layer has reached it.
+        let known = |key: &Key| core.memtable.read().warm.get(key).cloned();
         let copies = frozen.layer.keys.len() as u64 * COPY_BYTES;
         let is_few = copies <= 2 * STEP_BYTES_MIN;
         let charge = if is_few { None } else { core.claim(Purpose::History, copies..=copies) };
@@ -257,7 +258,7 @@ impl Flusher {
             None => write()?,
         }
         FaultPoint::FlushCommitted.reach();
-        let (pages, size) = (wal_pages(writer)?.saturating_sub(before), size_of_body(writer)?);
+        let (pages, size) = (wal_pages(writer)?.saturating_sub(before), size_on_disk(writer)?);
         *core.size.lock() = size;
         core.sample_space();
         Ok(pages)
@@ -347,11 +348,11 @@ fn keep_warm(core: &StateCore, frozen: &FrozenLayer) {
     // Large runs cache their keys themselves, and a key that was written once is rarely hot.
     let only_hot = core.is_large();
     for batch in keys.chunks(WARM_BATCH_KEYS) {
-        let mut head = core.head.write();
+        let mut memtable = core.memtable.write();
         for (key, chain) in batch {
-            let is_cold = only_hot && chain.older.is_empty() && head.warm.get(key).is_none();
-            head.absorb(key, &chain.newest, !is_load && !is_cold);
+            let is_cold = only_hot && chain.older.is_empty() && memtable.warm.get(key).is_none();
+            memtable.absorb(key, &chain.newest, !is_load && !is_cold);
         }
-        RwLockWriteGuard::unlock_fair(head);
+        RwLockWriteGuard::unlock_fair(memtable);
     }
 }

@@ -11,17 +11,17 @@ use super::space::COPY_BYTES;
 use super::throttle::Activity;
 use super::writeback::Writeback;
 use crate::state::sqlite::account::{DiskCharge, Purpose};
-use crate::state::sqlite::body::ended_leases;
-use crate::state::sqlite::body::keys::KeyRuns;
-use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::checksums::wal::FRAME_BYTES;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
 use crate::state::sqlite::compaction::history::{CHUNK_BYTES, CHUNK_ROWS, compact_chunk};
 use crate::state::sqlite::compaction::vacuum::{
-    VACUUM_CHUNK_BYTES, is_vacuum_due, size_of_body, vacuum_chunk,
+    VACUUM_CHUNK_BYTES, is_vacuum_due, size_on_disk, vacuum_chunk,
 };
 use crate::state::sqlite::core::StateCore;
-use crate::state::sqlite::head::layers::Layer;
+use crate::state::sqlite::disk::ended_leases;
+use crate::state::sqlite::disk::keys::KeyRuns;
+use crate::state::sqlite::disk::registers::Registers;
+use crate::state::sqlite::memtable::layers::Layer;
 use crate::state::{PinTable, StateError};
 
 /// How many more chunks of each kind follow a flush while no other flush waits.
@@ -55,7 +55,7 @@ impl<'a> Maintenance<'a> {
         writer: &'a Connection,
         writeback: Option<&'a Writeback>,
     ) -> Self {
-        Self { core, writer, writeback, keys: core.head.read().keys.clone() }
+        Self { core, writer, writeback, keys: core.memtable.read().keys.clone() }
     }
 
     /// Removes what the horizon has passed and frees its space. Returns whether there may be more
@@ -76,9 +76,9 @@ impl<'a> Maintenance<'a> {
             | self.in_chunks(owed, || pin_cleanup.chunk(writer, &pins))?
             | self.maintain_runs(horizon, owed, traffic)?
             | self.in_chunks(0, || self.vacuum())?;
-        let size = size_of_body(writer)?;
+        let size = size_on_disk(writer)?;
         *core.size.lock() = size;
-        let database = core.body().path;
+        let database = core.disk().path;
         // The file keeps its length until a checkpoint.
         let is_oversized = database.metadata().is_ok_and(|file| file.len() > size.total_bytes);
         let is_long = is_wal_long(&database);
@@ -141,7 +141,7 @@ impl<'a> Maintenance<'a> {
             // Flushes and compaction may still fit, and make room.
             Err(error @ StateError::DiskFull(_)) => {
                 tracing::warn!(%error, group = %self.core.group, "checkpoint failed; will retry");
-                trim_wal(self.writer, &self.core.body().path)?;
+                trim_wal(self.writer, &self.core.disk().path)?;
                 false
             }
             result => result?,
@@ -157,7 +157,7 @@ impl<'a> Maintenance<'a> {
     fn note_wal(&self, pages: usize, is_held: bool) {
         let bytes = pages as u64 * FRAME_BYTES as u64;
         // Unlike the state's size, the file does not grow while the log is held.
-        let file = is_held.then(|| self.core.body().path.metadata().map_or(0, |file| file.len()));
+        let file = is_held.then(|| self.core.disk().path.metadata().map_or(0, |file| file.len()));
         let mut throttle = self.core.throttle.lock();
         throttle.delays.wal_bytes = bytes;
         throttle.held_wal =

@@ -12,8 +12,8 @@ use super::writeback::LARGE_TRANSACTION_BYTES;
 use crate::state::StateError;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::account::Purpose;
-use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::compaction::history::{compacted_through, unsynced};
+use crate::state::sqlite::disk::sql::from_sql;
 use crate::state::sqlite::runs::{ExpiredThrough, Merge, RunReader, Runs, Urgency};
 
 /// How much one step of the flush thread merges before that is overdue. A state that is dropped

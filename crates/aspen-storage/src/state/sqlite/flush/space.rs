@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use parking_lot::Mutex;
 
 use crate::state::sqlite::account::{DiskAccount, DiskCharge, Purpose};
-use crate::state::sqlite::body::schema::INLINE_BYTES_MAX;
 use crate::state::sqlite::checksums::wal::FRAME_BYTES;
 use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::disk::schema::INLINE_BYTES_MAX;
 
 /// A flush writes a memtable twice, and may add a copy of each value that it replaces.
 const FLUSH_AMPLIFICATION: u64 = 4;
@@ -74,7 +74,7 @@ impl StateCore {
 
     /// Blocks on the file system.
     pub(crate) fn sample_space(&self) {
-        let wal = crate::state::sqlite::checksums::wal::path_of(&self.body().path);
+        let wal = crate::state::sqlite::checksums::wal::path_of(&self.disk().path);
         self.space.wal_file_bytes.store(wal.metadata().map_or(0, |file| file.len()), Relaxed);
         self.space.free_bytes.store(self.files.free_bytes(), Relaxed);
     }
@@ -82,7 +82,7 @@ impl StateCore {
     /// See [`crate::StateMachine::owed_bytes`].
     pub(crate) fn owed_bytes(&self) -> u64 {
         // The memtable first, because a flush moves bytes from there to the write-ahead log.
-        let memtable = self.head.read().bytes() as u64;
+        let memtable = self.memtable.read().bytes() as u64;
         FLUSH_AMPLIFICATION * memtable + self.space.wal_file_bytes.load(Relaxed)
     }
 }

@@ -19,7 +19,7 @@ use crate::state::error::{from_io, sync_parent};
 use crate::state::sqlite::checksums::page::{DatabaseId, FileKind, PAGE_BYTES, Page};
 use crate::state::sqlite::checksums::vfs::database_id;
 use crate::state::sqlite::checksums::wal::{self, word};
-use crate::state::sqlite::compaction::vacuum::size_of_body;
+use crate::state::sqlite::compaction::vacuum::size_on_disk;
 use crate::state::sqlite::files::remove;
 
 const MARK: &str = "holes";
@@ -43,7 +43,7 @@ pub(crate) fn finish(
     let failed = |error| from_io(path, &error);
     if !mark.try_exists().map_err(failed)? {
         let length = file.metadata().map_err(failed)?.len();
-        let growth = size_of_body(writer)?.total_bytes.saturating_sub(length);
+        let growth = size_on_disk(writer)?.total_bytes.saturating_sub(length);
         if growth <= free_bytes() {
             return Ok(());
         }
@@ -157,8 +157,8 @@ mod tests {
 
     use super::*;
     use crate::state::StateOptions;
-    use crate::state::sqlite::body::integrity::check_database;
-    use crate::state::sqlite::body::schema::{self, Role};
+    use crate::state::sqlite::disk::integrity::check_database;
+    use crate::state::sqlite::disk::schema::{self, Role};
     use crate::state::sqlite::snapshot::install;
 
     /// Returns a database whose log replaces 4 MB by as many in other pages, as a merge does.

@@ -156,12 +156,12 @@ pub(crate) async fn admit(core: &StateCore) -> Result<(), StateError> {
             return Err(core.why_stopped());
         }
         let (fill, is_flushing) = {
-            let head = core.head.read();
+            let memtable = core.memtable.read();
             // A queued layer is the first part of the same memtable.
-            let queued = head.queued.as_ref().map_or(0.0, |queued| core.fill(&queued.layer));
-            let fill = core.fill(&head.active) + queued;
-            let frozen = head.frozen.as_ref().map_or(0.0, |frozen| core.fill(&frozen.layer));
-            (if failing { (fill + frozen) / REPLAY_FILL } else { fill }, head.frozen.is_some())
+            let queued = memtable.queued.as_ref().map_or(0.0, |queued| core.fill(&queued.layer));
+            let fill = core.fill(&memtable.active) + queued;
+            let frozen = memtable.frozen.as_ref().map_or(0.0, |frozen| core.fill(&frozen.layer));
+            (if failing { (fill + frozen) / REPLAY_FILL } else { fill }, memtable.frozen.is_some())
         };
         let began = runtime::now();
         let delay = core.throttle.lock().delay(fill, is_flushing, began);

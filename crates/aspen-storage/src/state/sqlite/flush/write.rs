@@ -1,21 +1,21 @@
-//! The transaction that moves a frozen layer into the body.
+//! The transaction that moves a frozen layer into the on-disk state.
 
 use aspen_core::{Key, Revision};
 use rusqlite::Connection;
 
 use crate::state::fault_point::FaultPoint;
-use crate::state::sqlite::body::ended_leases;
-use crate::state::sqlite::body::key_state::{Content, RowWriter, StoredVersion};
-use crate::state::sqlite::body::keys::{KeyRuns, KeyWriter};
-use crate::state::sqlite::body::lease_rows::store_leases;
-use crate::state::sqlite::body::part_rows::store_parts;
-use crate::state::sqlite::body::registers::{Registers, store_sessions};
-use crate::state::sqlite::body::sql::from_sql;
-use crate::state::sqlite::body::transaction_rows::store_transactions;
-use crate::state::sqlite::head::layers::{Chain, FrozenLayer};
+use crate::state::sqlite::disk::ended_leases;
+use crate::state::sqlite::disk::key_state::{Content, RowWriter, StoredVersion};
+use crate::state::sqlite::disk::keys::{KeyRuns, KeyWriter};
+use crate::state::sqlite::disk::lease_rows::store_leases;
+use crate::state::sqlite::disk::part_rows::store_parts;
+use crate::state::sqlite::disk::registers::{Registers, store_sessions};
+use crate::state::sqlite::disk::sql::from_sql;
+use crate::state::sqlite::disk::transaction_rows::store_transactions;
+use crate::state::sqlite::memtable::layers::{Chain, FrozenLayer};
 use crate::state::{StateError, Version};
 
-/// Returns a key's newest version in the body if it is in memory, to spare the lookup.
+/// Returns a key's newest version in the on-disk state if it is in memory, to spare the lookup.
 pub(crate) type Known<'a> = dyn Fn(&Key) -> Option<Version> + 'a;
 
 /// How undo rows get the values that a layer replaces.
@@ -27,9 +27,9 @@ pub(crate) enum OldValues<'a> {
     LeaveInPlace,
 }
 
-/// Writes a layer, its registers and sessions in one transaction. A failure leaves the body as it
-/// was; a layer that is there already is skipped: written twice, its undo history would lead back
-/// to itself. At most `undo_bytes_max` of undo rows wait in memory to be sorted.
+/// Writes a layer, its registers and sessions in one transaction. A failure leaves the on-disk
+/// state as it was; a layer that is there already is skipped: written twice, its undo history would
+/// lead back to itself. At most `undo_bytes_max` of undo rows wait in memory to be sorted.
 pub(crate) fn write_frozen(
     connection: &Connection,
     keys: &KeyRuns,

@@ -42,7 +42,7 @@ impl Writeback {
     /// file releases every lock that the process has on it, and these locks keep other programs
     /// from writing.
     pub(crate) fn open(core: &StateCore) -> Result<Self, StateError> {
-        let database = &core.body().path;
+        let database = &core.disk().path;
         let open = |path: &Path| File::open(path).map_err(|error| from_io(path, &error));
         // The log first: were it missing, the database's file would be closed again.
         let log = open(&wal::path_of(database))?;

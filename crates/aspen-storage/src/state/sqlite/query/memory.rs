@@ -13,11 +13,11 @@ use async_trait::async_trait;
 use rusqlite::Connection;
 
 use super::views;
-use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
-use crate::state::sqlite::body::keys::KeyRuns;
-use crate::state::sqlite::body::registers::Registers;
-use crate::state::sqlite::body::schema;
-use crate::state::sqlite::body::sql::from_sql;
+use crate::state::sqlite::disk::key_state::{RowWriter, StoredVersion};
+use crate::state::sqlite::disk::keys::KeyRuns;
+use crate::state::sqlite::disk::registers::Registers;
+use crate::state::sqlite::disk::schema;
+use crate::state::sqlite::disk::sql::from_sql;
 use crate::state::{StateError, Version};
 
 /// SQL for a [`MemoryStore`], with the tables, functions and limits of a cluster's shard.
@@ -68,7 +68,7 @@ impl MemorySql {
             }
             let versions = copy()?;
             let revision = versions.revision;
-            let connection = body_of(versions).map_err(ReadError::from)?;
+            let connection = database_of(versions).map_err(ReadError::from)?;
             configure(&connection).map_err(store_error)?;
             let views = views::create(&connection, &KeyRuns::new()).map_err(store_error)?;
             answer(connection, views, &request, revision, stop)
@@ -96,8 +96,10 @@ impl Versions {
     }
 }
 
-/// Writes the versions as the body of a state machine holds them.
-fn body_of(Versions { revision, horizon, versions }: Versions) -> Result<Connection, StateError> {
+/// Writes the versions as the on-disk state of a state machine holds them.
+fn database_of(
+    Versions { revision, horizon, versions }: Versions,
+) -> Result<Connection, StateError> {
     let connection = Connection::open_in_memory().map_err(from_sql)?;
     schema::initialize(&connection, GroupId::shard(ShardId::new(0)))?;
     Registers { revision, horizon, ..Registers::default() }.store(&connection)?;

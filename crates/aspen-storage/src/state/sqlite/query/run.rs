@@ -1,4 +1,4 @@
-//! A query's connection to the body.
+//! A query's connection to the on-disk state.
 
 use aspen_core::{ReadError, Revision, SqlError, SqlReply, SqlRequest};
 use aspen_sql::local::{StopSignal, Views, answer, configure};
@@ -6,16 +6,16 @@ use rusqlite::{Connection, OpenFlags};
 
 use super::views;
 use crate::state::StateError;
-use crate::state::sqlite::body::sql::{from_sql, revision_out};
 use crate::state::sqlite::checksums::vfs;
-use crate::state::sqlite::core::{BodyFile, StateCore};
+use crate::state::sqlite::core::{DiskFile, StateCore};
+use crate::state::sqlite::disk::sql::{from_sql, revision_out};
 use crate::state::sqlite::read::scan::REPLACED;
 
 /// How many times a query starts again because a snapshot has replaced its file.
 const SQL_REPLACEMENTS_MAX: usize = 4;
 
-/// Runs a query on the body, which must cover revision `wanted`; runs it again if the file was
-/// replaced.
+/// Runs a query on the on-disk state, which must cover revision `wanted`; runs it again if the file
+/// was replaced.
 pub(super) fn run(
     core: &StateCore,
     request: &SqlRequest,
@@ -25,9 +25,9 @@ pub(super) fn run(
     let mut replaced = 0;
     loop {
         let _permit = core.connections.permit().map_err(|error| SqlError::Read(error.into()))?;
-        let body = core.body();
-        let result = run_once(core, &body, request, wanted, stop);
-        let newer = || core.generation() != body.generation;
+        let disk = core.disk();
+        let result = run_once(core, &disk, request, wanted, stop);
+        let newer = || core.generation() != disk.generation;
         if !matches!(result, Err(SqlError::Read(_))) || replaced == SQL_REPLACEMENTS_MAX || !newer()
         {
             return result;
@@ -38,7 +38,7 @@ pub(super) fn run(
 
 fn run_once(
     core: &StateCore,
-    body: &BodyFile,
+    disk: &DiskFile,
     request: &SqlRequest,
     wanted: Revision,
     stop: &StopSignal,
@@ -47,8 +47,8 @@ fn run_once(
         return Err(stop.error());
     }
     let open = || {
-        let connection = vfs::connect(&body.path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-        Ok((begin(&connection, body).map_err(from_sql)?, connection))
+        let connection = vfs::connect(&disk.path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+        Ok((begin(&connection, disk).map_err(from_sql)?, connection))
     };
     let ((views, revision), connection) = core.files.held.checked(open).map_err(ReadError::from)?;
     if revision < wanted {
@@ -58,10 +58,10 @@ fn run_once(
 }
 
 /// Sets a query's limits, begins the transaction in which it sees one state, and adds the views.
-fn begin(connection: &Connection, body: &BodyFile) -> rusqlite::Result<(Views, Revision)> {
+fn begin(connection: &Connection, disk: &DiskFile) -> rusqlite::Result<(Views, Revision)> {
     configure(connection)?;
     connection.execute_batch("BEGIN")?;
     let select = "SELECT revision FROM main.register WHERE one = 1";
     let revision = connection.query_row(select, [], |row| row.get(0)).map(revision_out)?;
-    Ok((views::create(connection, &body.keys)?, revision))
+    Ok((views::create(connection, &disk.keys)?, revision))
 }

@@ -1,9 +1,9 @@
-//! The SQL views of the body's tables.
+//! The SQL views of the on-disk state's tables.
 
 use aspen_sql::local::Views;
 use rusqlite::Connection;
 
-use crate::state::sqlite::body::keys::{KeyRuns, undo_value_sql};
+use crate::state::sqlite::disk::keys::{KeyRuns, undo_value_sql};
 
 /// Adds the views, and refuses writes.
 pub(super) fn create(connection: &Connection, keys: &KeyRuns) -> rusqlite::Result<Views> {

@@ -1,4 +1,5 @@
-//! The changes after a position, from the head while it has them, else from the body's history.
+//! The changes after a position, from the memtable while it has them, else from the on-disk state's
+//! history.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -7,16 +8,17 @@ use aspen_core::{Key, Revision, Told, WatchPosition};
 use rusqlite::params;
 
 use super::scan::LazyView;
-use super::view::{BodyView, stored_key};
+use super::view::{DiskView, stored_key};
 use crate::state::changes::{Changes, ChangesBuilder, ChangesRequest, includes};
-use crate::state::sqlite::body::key_state::{COLUMNS, StoredVersion};
-use crate::state::sqlite::body::sql::{blob_of, from_sql, revision_in, revision_out};
 use crate::state::sqlite::core::StateCore;
-use crate::state::sqlite::head::layers::{Head, Layer};
+use crate::state::sqlite::disk::key_state::{COLUMNS, StoredVersion};
+use crate::state::sqlite::disk::sql::{blob_of, from_sql, revision_in, revision_out};
+use crate::state::sqlite::memtable::layers::{Layer, Memtable};
 use crate::state::{Live, StateError};
 
-impl Head {
-    /// The requested changes, if the head has all of them; `None` when some are only in the body.
+impl Memtable {
+    /// The requested changes, if the memtable has all of them; `None` when some are only in the
+    /// on-disk state.
     pub(crate) fn changes(&self, request: &ChangesRequest) -> Result<Option<Changes>, StateError> {
         let known = request.after.complete();
         self.registers.readable().resolve_history(Some(known.min(self.registers.revision)))?;
@@ -39,7 +41,7 @@ impl Head {
         if request.after >= WatchPosition::through(until) {
             return Some(Changes::none(request.after.clone()));
         }
-        if request.after.complete() < self.body_revision {
+        if request.after.complete() < self.disk_revision {
             return None;
         }
         let mut builder = ChangesBuilder::new(request);
@@ -71,14 +73,14 @@ fn collect(
     true
 }
 
-/// The changes in the body's history; runs on a read thread.
+/// The changes in the on-disk state's history; runs on a read thread.
 pub(crate) fn read_changes(
     core: &StateCore,
     view: &mut LazyView<'_>,
     request: &ChangesRequest,
 ) -> Result<Changes, StateError> {
-    let body_revision = core.head.read().body_revision;
-    let view = view.covering(body_revision)?;
+    let disk_revision = core.memtable.read().disk_revision;
+    let view = view.covering(disk_revision)?;
     view.check_history(request.after.complete())?;
     let until = request.until.min(view.revision);
     let rows = rows(view, request, until)?;
@@ -103,7 +105,7 @@ struct UndoRow {
 }
 
 fn rows(
-    view: &BodyView<'_>,
+    view: &DiskView<'_>,
     request: &ChangesRequest,
     until: Revision,
 ) -> Result<Vec<UndoRow>, StateError> {
@@ -147,7 +149,7 @@ fn next_change_of_key(rows: &[UndoRow]) -> Vec<Option<usize>> {
 }
 
 fn live_after(
-    view: &BodyView<'_>,
+    view: &DiskView<'_>,
     row: &UndoRow,
     before_next: Option<&StoredVersion>,
 ) -> Result<Option<Live>, StateError> {

@@ -5,15 +5,15 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use super::scan::ScanSpec;
-use crate::state::sqlite::head::layers::Head;
+use crate::state::sqlite::memtable::layers::Memtable;
 
 /// Shorter runs are cheap to pass again. Tests have few keys, and must record runs too.
 const RUN_ROWS_MIN: usize = if cfg!(any(test, madsim)) { 1 } else { 256 };
 
 pub(super) struct DeletedRun<'a> {
-    head: &'a RwLock<Head>,
-    /// The body when the scan began; `None` if the scan reads an earlier state.
-    body_revision: Option<Revision>,
+    memtable: &'a RwLock<Memtable>,
+    /// The on-disk state when the scan began; `None` if the scan reads an earlier state.
+    disk_revision: Option<Revision>,
     range: KeyRange,
     order: ScanOrder,
     /// The last key that exists; empty if there was none.
@@ -24,10 +24,10 @@ pub(super) struct DeletedRun<'a> {
 }
 
 impl<'a> DeletedRun<'a> {
-    pub(super) fn new(head: &'a RwLock<Head>, spec: &ScanSpec) -> Self {
-        let body_revision = Some(head.read().body_revision).filter(|body| *body <= spec.at);
+    pub(super) fn new(memtable: &'a RwLock<Memtable>, spec: &ScanSpec) -> Self {
+        let disk_revision = Some(memtable.read().disk_revision).filter(|disk| *disk <= spec.at);
         let (range, order, (existing, deleted)) = (spec.range.clone(), spec.order, <_>::default());
-        Self { head, body_revision, range, order, existing, deleted, rows: 0 }
+        Self { memtable, disk_revision, range, order, existing, deleted, rows: 0 }
     }
 
     pub(super) fn pass(&mut self, key: &[u8], is_deleted: bool) {
@@ -40,10 +40,10 @@ impl<'a> DeletedRun<'a> {
         }
     }
 
-    /// Records the current run, unless the body may have changed during the scan.
+    /// Records the current run, unless the on-disk state may have changed during the scan.
     pub(super) fn finish(&mut self) {
         let is_long = std::mem::take(&mut self.rows) >= RUN_ROWS_MIN;
-        let Some(since) = self.body_revision.filter(|_| is_long) else { return };
+        let Some(since) = self.disk_revision.filter(|_| is_long) else { return };
         let (from, after) = (Bytes::copy_from_slice, |key: &[u8]| [key, &[0]].concat().into());
         let existing = Some(&self.existing[..]).filter(|key| !key.is_empty());
         let (start, end) = match self.order {
@@ -55,9 +55,9 @@ impl<'a> DeletedRun<'a> {
                 (from(&self.deleted), existing.or(self.range.end.as_deref()).map(from))
             }
         };
-        let mut head = self.head.write();
-        if head.frozen.is_none() && head.body_revision == since {
-            head.deleted.insert(KeyRange { start, end }, since);
+        let mut memtable = self.memtable.write();
+        if memtable.frozen.is_none() && memtable.disk_revision == since {
+            memtable.deleted.insert(KeyRange { start, end }, since);
         }
     }
 }

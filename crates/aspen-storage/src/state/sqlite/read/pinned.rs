@@ -1,4 +1,4 @@
-//! Reads of the body at a pinned revision below the horizon.
+//! Reads of the on-disk state at a pinned revision below the horizon.
 //!
 //! Compaction moves what a pin needs from `undo` to `pinned`: (key, revision) → what the key was
 //! before that revision changed it, if it existed. It takes the rows of a key oldest first, and
@@ -13,10 +13,10 @@
 use aspen_core::{KeyRange, Revision, ScanOrder};
 use rusqlite::{Connection, OptionalExtension, params};
 
-use super::view::{BodyView, Visit};
+use super::view::{DiskView, Visit};
 use crate::state::StateError;
-use crate::state::sqlite::body::key_state::{COLUMNS, StoredVersion};
-use crate::state::sqlite::body::sql::{from_sql, revision_in};
+use crate::state::sqlite::disk::key_state::{COLUMNS, StoredVersion};
+use crate::state::sqlite::disk::sql::{from_sql, revision_in};
 
 /// Whether a revision is pinned in the state that the connection sees.
 pub(crate) fn is_pinned(connection: &Connection, at: Revision) -> Result<bool, StateError> {
@@ -26,7 +26,7 @@ pub(crate) fn is_pinned(connection: &Connection, at: Revision) -> Result<bool, S
         .map_err(from_sql)
 }
 
-impl BodyView<'_> {
+impl DiskView<'_> {
     /// A key's state at a pinned revision as `pinned` knows it.
     pub(crate) fn kept_for_pin(
         &self,
@@ -43,7 +43,7 @@ impl BodyView<'_> {
         Ok(row.filter(|state| state.mod_revision <= at))
     }
 
-    /// [`BodyView::range`] at a pinned revision: keys that were deleted since are found in
+    /// [`DiskView::range`] at a pinned revision: keys that were deleted since are found in
     /// `pinned`.
     pub(crate) fn pinned_range(
         &self,
@@ -110,7 +110,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("state.db");
         let group = aspen_core::GroupId::META;
-        let connection = crate::state::sqlite::body::schema::create(&path, group).unwrap();
+        let connection = crate::state::sqlite::disk::schema::create(&path, group).unwrap();
         for order in [ScanOrder::Forward, ScanOrder::Reverse] {
             let sql = keys_sql(&KeyRange::half_open("a", "b"), order);
             let mut explain = connection.prepare(&format!("EXPLAIN QUERY PLAN {sql}")).unwrap();

@@ -17,7 +17,7 @@ const DISK_READERS_PER_READER: usize = 4;
 
 pub(crate) type KeyResult = Result<Option<KeyValue>, StateError>;
 
-/// A key to look up in the body.
+/// A key to look up in the on-disk state.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyLookup {
     pub(crate) key: Key,
@@ -28,7 +28,7 @@ pub(crate) struct KeyLookup {
 
 /// A request to a reader.
 pub(crate) enum ReadJob {
-    /// Keys that the head does not know, each at its revision.
+    /// Keys that the memtable does not know, each at its revision.
     Keys(KeysJob),
     /// The newest summaries of those keys that have a row.
     Summaries(Vec<Key>, oneshot::Sender<Vec<(Key, Summary)>>),
@@ -36,16 +36,16 @@ pub(crate) enum ReadJob {
     Page(Box<ScanRequest>, Revision, oneshot::Sender<Result<ScanPage, StateError>>),
     /// The first part of a count.
     Count(KeyRange, Revision, oneshot::Sender<Result<CountStep, StateError>>),
-    /// Changes that the head no longer has.
+    /// Changes that the memtable no longer has.
     Changes(Box<ChangesRequest>, oneshot::Sender<Result<Changes, StateError>>),
     /// Close the connection for good.
     Disconnect,
 }
 
-/// Keys that the head does not know.
+/// Keys that the memtable does not know.
 pub(crate) struct KeysJob {
     pub(crate) wanted: Vec<KeyLookup>,
-    /// What each request has found in the head.
+    /// What each request has found in the memtable.
     pub(crate) found: Vec<ReadBytes>,
     /// One result per key.
     pub(crate) reply: oneshot::Sender<Vec<KeyResult>>,

@@ -1,4 +1,4 @@
-//! Read-ahead: blocks around what was read go from the body into the cache.
+//! Read-ahead: blocks around what was read go from the on-disk state into the cache.
 
 use std::num::NonZeroU64;
 
@@ -7,13 +7,13 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use super::scan::LazyView;
-use super::view::BodyView;
+use super::view::DiskView;
 use crate::state::StateError;
-use crate::state::sqlite::body::key_state::{Content, StoredVersion};
 use crate::state::sqlite::core::StateCore;
-use crate::state::sqlite::head::block::{Block, BlockBuilder, RowCounters};
-use crate::state::sqlite::head::layers::Head;
-use crate::state::sqlite::head::memory_reads::PageMiss;
+use crate::state::sqlite::disk::key_state::{Content, StoredVersion};
+use crate::state::sqlite::memtable::block::{Block, BlockBuilder, RowCounters};
+use crate::state::sqlite::memtable::layers::Memtable;
+use crate::state::sqlite::memtable::memory_reads::PageMiss;
 
 /// The rows that a block covers. More need fewer misses and less memory for a key; fewer make a
 /// miss cheaper, and lose less when one of their keys changes.
@@ -32,18 +32,19 @@ const PAGE_BLOCKS_MAX: usize = 32;
 /// Caches the neighbours of a key that was read at a revision.
 pub(super) fn around_key(
     core: &StateCore,
-    view: &BodyView<'_>,
+    view: &DiskView<'_>,
     key: &[u8],
     at: Revision,
 ) -> Result<(), StateError> {
     let is_worth_it = at >= view.revision && should_cache(core);
-    if is_worth_it { cache_block(&core.head, view, key) } else { Ok(()) }
+    if is_worth_it { cache_block(&core.memtable, view, key) } else { Ok(()) }
 }
 
 fn should_cache(core: &StateCore) -> bool {
-    // Writes to a large body keep making room, by evicting blocks that nobody has read again.
-    let is_churning = core.is_large() && core.head.read().bytes() > 0;
-    let has_room = !is_churning && core.head.read().block_room_bytes() >= BLOCK_ROOM_BYTES_MIN;
+    // Writes to a large on-disk state keep making room, by evicting blocks that nobody has read
+    // again.
+    let is_churning = core.is_large() && core.memtable.read().bytes() > 0;
+    let has_room = !is_churning && core.memtable.read().block_room_bytes() >= BLOCK_ROOM_BYTES_MIN;
     has_room || runtime::random_u64().is_multiple_of(READS_PER_EVICTION)
 }
 
@@ -54,17 +55,17 @@ pub(super) fn page(
     request: &ScanRequest,
     at: Revision,
 ) -> Result<Option<ScanPage>, StateError> {
-    let head = &core.head;
-    let first_try = head.read().page(request, at);
+    let memtable = &core.memtable;
+    let first_try = memtable.read().page(request, at);
     let Err(PageMiss::From(mut from, mut wanted)) = first_try else { return Ok(first_try.ok()) };
-    let body_revision = head.read().body_revision;
-    if at < body_revision || request.projection != Projection::Full || !should_cache(core) {
+    let disk_revision = memtable.read().disk_revision;
+    if at < disk_revision || request.projection != Projection::Full || !should_cache(core) {
         return Ok(None);
     }
     for _ in 0..PAGE_BLOCKS_MAX {
-        cache_block(head, view.covering(body_revision)?, &from)?;
-        let head = head.read();
-        let Some(block) = head.blocks.get(&from, at) else { break };
+        cache_block(memtable, view.covering(disk_revision)?, &from)?;
+        let memtable = memtable.read();
+        let Some(block) = memtable.blocks.get(&from, at) else { break };
         let (Ok(row) | Err(row)) = block.search(&from);
         wanted = wanted.saturating_sub(block.rows() - row);
         match &block.end {
@@ -72,12 +73,16 @@ pub(super) fn page(
             _ => break,
         }
     }
-    Ok(head.read().page(request, at).ok())
+    Ok(memtable.read().page(request, at).ok())
 }
 
 /// Caches a block around a key, unless there is one.
-fn cache_block(head: &RwLock<Head>, view: &BodyView<'_>, key: &[u8]) -> Result<(), StateError> {
-    let Some(mut range) = head.read().block_gap(key) else { return Ok(()) };
+fn cache_block(
+    memtable: &RwLock<Memtable>,
+    view: &DiskView<'_>,
+    key: &[u8],
+) -> Result<(), StateError> {
+    let Some(mut range) = memtable.read().block_gap(key) else { return Ok(()) };
     // Blocks that began at the keys which were missed would leave ever smaller gaps before them.
     let before = KeyRange::half_open(range.start.clone(), Bytes::copy_from_slice(key));
     if !before.is_empty()
@@ -87,13 +92,13 @@ fn cache_block(head: &RwLock<Head>, view: &BodyView<'_>, key: &[u8]) -> Result<(
     }
     let block = read_block(view, &range)?;
     if block.ends_after(&range.start) {
-        head.write().keep_block(range.start, block);
+        memtable.write().keep_block(range.start, block);
     }
     Ok(())
 }
 
 /// The first rows of a range. The block ends before a value that has a row of its own.
-fn read_block(view: &BodyView<'_>, range: &KeyRange) -> Result<Block, StateError> {
+fn read_block(view: &DiskView<'_>, range: &KeyRange) -> Result<Block, StateError> {
     let (mut block, mut seen, mut end) = (BlockBuilder::default(), 0, range.end.clone());
     view.keys.scan(range, ScanOrder::Forward, true, &mut |key, state| {
         seen += 1;

@@ -11,11 +11,11 @@ use super::changes::read_changes;
 use super::pool::{KeyLookup, KeyResult, KeysJob, ReadJob};
 use super::read_ahead;
 use super::scan::{LazyView, ScanSpec, count_step, scan};
-use super::view::BodyView;
-use crate::state::sqlite::body::schema;
-use crate::state::sqlite::body::sql::from_sql;
+use super::view::DiskView;
 use crate::state::sqlite::close::ConnectionPermit;
-use crate::state::sqlite::core::{BodyFile, StateCore};
+use crate::state::sqlite::core::{DiskFile, StateCore};
+use crate::state::sqlite::disk::schema;
+use crate::state::sqlite::disk::sql::from_sql;
 use crate::state::sqlite::stopped;
 use crate::state::{PageBuilder, StateError, Summary};
 
@@ -51,7 +51,7 @@ pub(super) fn start(
 struct Reader {
     /// Closed before the core is let go, whose own connection decides what becomes of the
     /// write-ahead log.
-    open: Option<(BodyFile, Connection)>,
+    open: Option<(DiskFile, Connection)>,
     permit: Option<ConnectionPermit>,
     core: Arc<StateCore>,
     cache_bytes: usize,
@@ -86,7 +86,7 @@ impl Reader {
             let _ = reply.send(changes);
         }
         for (range, at, reply) in counts {
-            let step = self.with_view(|core, view| count_step(&core.head, view, &range, at));
+            let step = self.with_view(|core, view| count_step(&core.memtable, view, &range, at));
             let _ = reply.send(step);
         }
     }
@@ -97,8 +97,8 @@ impl Reader {
         }
         let mut answers = Vec::new();
         let result = self.with_view(|core, view| {
-            let body_revision = core.head.read().body_revision;
-            let view = view.covering(body_revision)?;
+            let disk_revision = core.memtable.read().disk_revision;
+            let view = view.covering(disk_revision)?;
             for job in &jobs[answers.len()..] {
                 let found = read_keys(core, view, job);
                 for (wanted, _) in job.wanted.iter().zip(&found).filter(|(_, it)| fits_a_block(it))
@@ -127,8 +127,8 @@ impl Reader {
         let mut replaced = 0;
         loop {
             let result = self.connect().and_then(|()| match &self.open {
-                Some((body, connection)) => {
-                    read(&self.core, &mut LazyView::new(connection, body.keys.clone()))
+                Some((disk, connection)) => {
+                    read(&self.core, &mut LazyView::new(connection, disk.keys.clone()))
                 }
                 None => Err(StateError::Stopped("no connection".to_owned())),
             });
@@ -140,18 +140,18 @@ impl Reader {
     }
 
     fn is_outdated(&self) -> bool {
-        self.open.as_ref().is_none_or(|(body, _)| body.generation != self.core.generation())
+        self.open.as_ref().is_none_or(|(disk, _)| disk.generation != self.core.generation())
     }
 
     fn connect(&mut self) -> Result<(), StateError> {
         self.permit.as_ref().ok_or_else(stopped)?;
         if self.is_outdated() {
             self.open = None;
-            let body = self.core.body();
-            let connection = self.core.open_reader(&body.path)?;
+            let disk = self.core.disk();
+            let connection = self.core.open_reader(&disk.path)?;
             let cache_size = format!("PRAGMA cache_size = -{}", self.cache_bytes / 1024);
             connection.execute_batch(&cache_size).map_err(from_sql)?;
-            self.open = Some((body, connection));
+            self.open = Some((disk, connection));
         }
         Ok(())
     }
@@ -162,8 +162,8 @@ fn read_summaries(
     view: &mut LazyView<'_>,
     keys: &[Key],
 ) -> Result<Vec<(Key, Summary)>, StateError> {
-    let body_revision = core.head.read().body_revision;
-    let (view, mut found) = (view.covering(body_revision)?, Vec::new());
+    let disk_revision = core.memtable.read().disk_revision;
+    let (view, mut found) = (view.covering(disk_revision)?, Vec::new());
     for key in keys {
         let summary = core.disk_waits.time(|| view.newest_summary(key.as_bytes()))?;
         found.extend(summary.map(|summary| (key.clone(), summary)));
@@ -183,7 +183,7 @@ pub(crate) fn is_put_off<T>(result: &Result<T, StateError>) -> bool {
 
 /// Looks up the keys of a job. Once a request has failed, usually at its byte limit, its remaining
 /// keys fail without a lookup.
-fn read_keys(core: &StateCore, view: &BodyView<'_>, job: &KeysJob) -> Vec<KeyResult> {
+fn read_keys(core: &StateCore, view: &DiskView<'_>, job: &KeysJob) -> Vec<KeyResult> {
     let mut requests: Vec<Result<ReadBytes, StateError>> =
         job.found.iter().cloned().map(Ok).collect();
     let (mut job_bytes, mut current) = (0, 0);
@@ -203,7 +203,7 @@ fn read_keys(core: &StateCore, view: &BodyView<'_>, job: &KeysJob) -> Vec<KeyRes
     job.wanted.iter().map(read).collect()
 }
 
-fn read_key(view: &BodyView<'_>, wanted: &KeyLookup, bytes: &mut ReadBytes) -> KeyResult {
+fn read_key(view: &DiskView<'_>, wanted: &KeyLookup, bytes: &mut ReadBytes) -> KeyResult {
     let version = view.at(wanted.key.as_bytes(), wanted.at)?;
     let found = version.and_then(|version| version.to_key_value(&wanted.key));
     found.as_ref().map_or(Ok(()), |entry| bytes.charge(entry))?;
@@ -227,6 +227,6 @@ fn read_page(
         with_values: page.wants_values(),
         keys: page.keys_wanted(),
     };
-    scan(&core.head, view, spec, &mut |entry| !page.push(entry))?;
+    scan(&core.memtable, view, spec, &mut |entry| !page.push(entry))?;
     Ok(page.finish(at))
 }

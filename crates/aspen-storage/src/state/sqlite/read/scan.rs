@@ -1,4 +1,4 @@
-//! Scans over head and body as one ordered map.
+//! Scans over memtable and on-disk state as one ordered map.
 
 use aspen_core::{Key, KeyRange, KeyValue, Revision, ScanOrder, Value};
 use bytes::BytesMut;
@@ -6,18 +6,18 @@ use parking_lot::RwLock;
 use rusqlite::Connection;
 
 use super::deleted_run::DeletedRun;
-use super::view::BodyView;
-use crate::state::sqlite::body::keys::KeyRuns;
-use crate::state::sqlite::head::chunk::Chunk;
-use crate::state::sqlite::head::layers::Head;
+use super::view::DiskView;
+use crate::state::sqlite::disk::keys::KeyRuns;
+use crate::state::sqlite::memtable::chunk::Chunk;
+use crate::state::sqlite::memtable::layers::Memtable;
 use crate::state::{StateError, Version};
 
 /// A view that is begun when it is needed, and begun again after a flush has moved changes from the
-/// head to the body.
+/// memtable to the on-disk state.
 pub(crate) struct LazyView<'c> {
     connection: &'c Connection,
     keys: KeyRuns,
-    view: Option<BodyView<'c>>,
+    view: Option<DiskView<'c>>,
 }
 
 impl<'c> LazyView<'c> {
@@ -29,11 +29,11 @@ impl<'c> LazyView<'c> {
     ///
     /// # Errors
     /// `Stopped` when the file never will, because a snapshot replaced it.
-    pub(crate) fn covering(&mut self, revision: Revision) -> Result<&BodyView<'c>, StateError> {
+    pub(crate) fn covering(&mut self, revision: Revision) -> Result<&DiskView<'c>, StateError> {
         let stale = self.view.take_if(|view| view.revision < revision);
         drop(stale);
         if self.view.is_none() {
-            self.view = Some(BodyView::begin(self.connection, &self.keys)?);
+            self.view = Some(DiskView::begin(self.connection, &self.keys)?);
         }
         match &self.view {
             Some(view) if view.revision >= revision => Ok(view),
@@ -58,29 +58,34 @@ pub(crate) struct ScanSpec {
 }
 
 impl ScanSpec {
-    /// Returns what the head has at the beginning of a range, and the parts of the body below it.
-    fn chunk(&self, head: &Head, range: &KeyRange) -> Result<(Chunk, Vec<KeyRange>), StateError> {
-        head.check_no_load_after(self.at)?;
-        let chunk = head.chunk(range, self.order, self.at, self.keys);
-        let parts = head.deleted.remainder(&chunk.covers, self.order, self.at);
+    /// Returns what the memtable has at the beginning of a range, and the parts of the on-disk
+    /// state below it.
+    fn chunk(
+        &self,
+        memtable: &Memtable,
+        range: &KeyRange,
+    ) -> Result<(Chunk, Vec<KeyRange>), StateError> {
+        memtable.check_no_load_after(self.at)?;
+        let chunk = memtable.chunk(range, self.order, self.at, self.keys);
+        let parts = memtable.deleted.remainder(&chunk.covers, self.order, self.at);
         Ok((chunk, parts))
     }
 }
 
 /// Visits the existing keys of a scan in order until `visit` returns `false`.
 pub(crate) fn scan(
-    head: &RwLock<Head>,
+    memtable: &RwLock<Memtable>,
     view: &mut LazyView<'_>,
     mut spec: ScanSpec,
     visit: &mut dyn FnMut(KeyValue) -> bool,
 ) -> Result<(), StateError> {
     let mut rest = Some(spec.range.clone()).filter(|range| !range.is_empty());
-    let mut run = DeletedRun::new(head, &spec);
+    let mut run = DeletedRun::new(memtable, &spec);
     while let Some(range) = rest.take() {
-        // The head goes first: a body that is newer than it can be walked back, an older one would
-        // miss the changes of a flush in between.
-        let (chunk, parts) = spec.chunk(&head.read(), &range)?;
-        let view = view.covering(chunk.body_revision)?;
+        // The memtable goes first: an on-disk state that is newer than it can be walked back, an
+        // older one would miss the changes of a flush in between.
+        let (chunk, parts) = spec.chunk(&memtable.read(), &range)?;
+        let view = view.covering(chunk.disk_revision)?;
         view.check_readable(spec.at)?;
         if !merge(chunk.entries, &parts, view, &spec, &mut run, visit)? {
             break;
@@ -92,7 +97,8 @@ pub(crate) fn scan(
     Ok(())
 }
 
-/// The rows of the body that one step of a count passes. They should fit into a reader's cache.
+/// The rows of the on-disk state that one step of a count passes. They should fit into a reader's
+/// cache.
 const COUNT_STEP_ROWS: usize = if cfg!(any(test, madsim)) { 64 } else { 4_096 };
 
 pub(crate) struct CountStep {
@@ -103,7 +109,7 @@ pub(crate) struct CountStep {
 
 /// Counts the keys at the start of a range.
 pub(crate) fn count_step(
-    head: &RwLock<Head>,
+    memtable: &RwLock<Memtable>,
     view: &mut LazyView<'_>,
     range: &KeyRange,
     at: Revision,
@@ -112,37 +118,41 @@ pub(crate) fn count_step(
         return Ok(CountStep { keys: 0, rest: None });
     }
     let order = ScanOrder::Forward;
-    let parts = head.read().deleted.remainder(range, order, at);
-    let body = view.covering(Revision::ZERO)?;
+    let parts = memtable.read().deleted.remainder(range, order, at);
+    let disk = view.covering(Revision::ZERO)?;
     let split =
-        parts.iter().find_map(|part| body.nth_key(part, order, COUNT_STEP_ROWS).transpose());
+        parts.iter().find_map(|part| disk.nth_key(part, order, COUNT_STEP_ROWS).transpose());
     let (split, mut range) = (split.transpose()?, range.clone());
     let rest = split.map(|start| KeyRange { end: range.end.replace(start.clone()), start });
     let spec = ScanSpec { range, order, at, with_values: false, keys: usize::MAX };
-    Ok(CountStep { keys: count(head, view, spec)?, rest })
+    Ok(CountStep { keys: count(memtable, view, spec)?, rest })
 }
 
-/// Counts the existing keys of a scan. Where the head has no keys and nothing in the body is newer
-/// than the scan's revision, no merge is needed.
-fn count(head: &RwLock<Head>, view: &mut LazyView<'_>, spec: ScanSpec) -> Result<u64, StateError> {
-    let (chunk, parts) = spec.chunk(&head.read(), &spec.range)?;
-    let body = view.covering(chunk.body_revision)?;
-    if chunk.entries.is_empty() && chunk.rest.is_none() && body.revision <= spec.at {
-        return parts.iter().map(|part| body.count(part)).sum();
+/// Counts the existing keys of a scan. Where the memtable has no keys and nothing in the on-disk
+/// state is newer than the scan's revision, no merge is needed.
+fn count(
+    memtable: &RwLock<Memtable>,
+    view: &mut LazyView<'_>,
+    spec: ScanSpec,
+) -> Result<u64, StateError> {
+    let (chunk, parts) = spec.chunk(&memtable.read(), &spec.range)?;
+    let disk = view.covering(chunk.disk_revision)?;
+    if chunk.entries.is_empty() && chunk.rest.is_none() && disk.revision <= spec.at {
+        return parts.iter().map(|part| disk.count(part)).sum();
     }
     let mut keys = 0;
-    scan(head, view, spec, &mut |_| {
+    scan(memtable, view, spec, &mut |_| {
         keys += 1;
         true
     })?;
     Ok(keys)
 }
 
-/// Merges a chunk of the head with the body below it; returns whether to continue.
+/// Merges a chunk of the memtable with the on-disk state below it; returns whether to continue.
 fn merge(
     entries: Vec<(Key, Version)>,
     parts: &[KeyRange],
-    view: &BodyView<'_>,
+    view: &DiskView<'_>,
     spec: &ScanSpec,
     run: &mut DeletedRun<'_>,
     visit: &mut dyn FnMut(KeyValue) -> bool,

@@ -1,13 +1,13 @@
-//! A consistent view of the body: one read transaction.
+//! A consistent view of the on-disk state: one read transaction.
 
 use aspen_core::{Key, KeyRange, LeaseId, Revision, ScanOrder};
 use bytes::Bytes;
 use rusqlite::{Connection, OptionalExtension, params};
 
 use super::pinned::is_pinned;
-use crate::state::sqlite::body::key_state::{Content, StoredVersion};
-use crate::state::sqlite::body::keys::{KeyReader, KeyRuns};
-use crate::state::sqlite::body::sql::{blob_of, from_sql, lease_in, revision_in, revision_out};
+use crate::state::sqlite::disk::key_state::{Content, StoredVersion};
+use crate::state::sqlite::disk::keys::{KeyReader, KeyRuns};
+use crate::state::sqlite::disk::sql::{blob_of, from_sql, lease_in, revision_in, revision_out};
 use crate::state::{StateError, Summary, Version};
 
 /// A read of an old version alternates between this many steps back and a search forward over this
@@ -18,19 +18,19 @@ const ROWS_PER_SEARCH: i64 = if cfg!(any(test, madsim)) { 3 } else { 512 };
 const UNDO_ROW: &str = "SELECT mod_revision, create_revision, version, lease, large, value \
                         FROM undo WHERE revision = ? AND key = ?";
 
-/// The callback of [`BodyView::range`], called with every key and its version; it returns whether
+/// The callback of [`DiskView::range`], called with every key and its version; it returns whether
 /// to continue.
 pub(crate) type Visit<'a> = dyn FnMut(&[u8], Version) -> Result<bool, StateError> + 'a;
 
-/// One read transaction on the body. It sees one state of it, at `revision`, and can answer for
-/// every revision from the body's horizon on, and for those that are pinned.
-pub(crate) struct BodyView<'c> {
+/// One read transaction on the on-disk state. It sees one state of it, at `revision`, and can
+/// answer for every revision from the on-disk state's horizon on, and for those that are pinned.
+pub(crate) struct DiskView<'c> {
     /// The newest versions. It is dropped before the transaction.
     pub(crate) keys: KeyReader<'c>,
     transaction: ReadTransaction<'c>,
-    /// The last revision in the body.
+    /// The last revision in the on-disk state.
     pub(crate) revision: Revision,
-    /// The oldest revision from which on the body can answer for all.
+    /// The oldest revision from which on the on-disk state can answer for all.
     pub(crate) horizon: Revision,
 }
 
@@ -43,7 +43,7 @@ impl Drop for ReadTransaction<'_> {
     }
 }
 
-impl<'c> BodyView<'c> {
+impl<'c> DiskView<'c> {
     /// Begins the transaction.
     pub(crate) fn begin(connection: &'c Connection, keys: &KeyRuns) -> Result<Self, StateError> {
         let prepare = |sql: &str| connection.prepare_cached(sql).map_err(from_sql);
@@ -89,7 +89,7 @@ impl<'c> BodyView<'c> {
         Ok(self.keys.get(key)?.map(|state| state.summary()))
     }
 
-    /// The keys that are attached to a lease in the body's newest state, in order.
+    /// The keys that are attached to a lease in the on-disk state's newest state, in order.
     pub(crate) fn leased(&self, lease: LeaseId) -> Result<Vec<Key>, StateError> {
         let mut select = self
             .connection()
@@ -104,7 +104,7 @@ impl<'c> BodyView<'c> {
         Ok(keys)
     }
 
-    /// Whether the body can answer for a revision.
+    /// Whether the on-disk state can answer for a revision.
     pub(crate) fn check_readable(&self, at: Revision) -> Result<(), StateError> {
         match at < self.horizon && is_pinned(self.connection(), at)? {
             true => Ok(()),
@@ -112,7 +112,7 @@ impl<'c> BodyView<'c> {
         }
     }
 
-    /// Whether the body knows all that came after a revision.
+    /// Whether the on-disk state knows all that came after a revision.
     pub(crate) fn check_history(&self, at: Revision) -> Result<(), StateError> {
         match at < self.horizon {
             true => Err(StateError::Compacted { requested: at, horizon: self.horizon }),
@@ -258,7 +258,7 @@ impl<'c> BodyView<'c> {
         Ok(found)
     }
 
-    /// How many keys of a range exist in the body's newest state.
+    /// How many keys of a range exist in the on-disk state's newest state.
     pub(crate) fn count(&self, range: &KeyRange) -> Result<u64, StateError> {
         let mut keys = 0;
         self.keys.scan(range, ScanOrder::Forward, false, &mut |_, state| {

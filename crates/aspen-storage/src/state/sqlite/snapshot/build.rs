@@ -1,4 +1,4 @@
-//! The construction of a snapshot from the body, which does not block writers.
+//! The construction of a snapshot from the on-disk state, which does not block writers.
 
 use aspen_core::{KeyRange, ScanOrder};
 use bytes::Bytes;
@@ -7,26 +7,26 @@ use rusqlite::{Connection, Row, params};
 use super::row::{RowState, SnapshotRow};
 use crate::state::fault_point::FaultPoint;
 use crate::state::snapshot::LostKey;
-use crate::state::sqlite::body::key_state::{COLUMNS, StoredVersion};
-use crate::state::sqlite::body::lease_rows::each_lease;
-use crate::state::sqlite::body::part_rows::load_parts;
-use crate::state::sqlite::body::registers::{Registers, each_session};
-use crate::state::sqlite::body::sql::{blob_of, from_sql, revision_in, revision_out};
-use crate::state::sqlite::body::transaction_rows::each_transaction;
 use crate::state::sqlite::core::StateCore;
-use crate::state::sqlite::read::view::BodyView;
+use crate::state::sqlite::disk::key_state::{COLUMNS, StoredVersion};
+use crate::state::sqlite::disk::lease_rows::each_lease;
+use crate::state::sqlite::disk::part_rows::load_parts;
+use crate::state::sqlite::disk::registers::{Registers, each_session};
+use crate::state::sqlite::disk::sql::{blob_of, from_sql, revision_in, revision_out};
+use crate::state::sqlite::disk::transaction_rows::each_transaction;
+use crate::state::sqlite::read::view::DiskView;
 use crate::state::{
     LeaseTerms, PinTable, SnapshotFile, SnapshotHeader, SnapshotWriter, StateError,
 };
 
-/// Streams one read transaction of the body into a snapshot file, and removes older ones. While it
-/// runs, the write-ahead log cannot be checkpointed past the transaction and grows with every
-/// flush.
+/// Streams one read transaction of the on-disk state into a snapshot file, and removes older ones.
+/// While it runs, the write-ahead log cannot be checkpointed past the transaction and grows with
+/// every flush.
 pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
     let _permit = core.connections.permit()?;
-    let body = core.body();
-    let connection = core.open_reader(&body.path)?;
-    let view = BodyView::begin(&connection, &body.keys)?;
+    let disk = core.disk();
+    let connection = core.open_reader(&disk.path)?;
+    let view = DiskView::begin(&connection, &disk.keys)?;
     let registers = Registers::load(&connection)?;
     let index = registers.applied.position.as_ref().map_or(0, |at| at.index.get());
     let header = SnapshotHeader {
@@ -66,7 +66,7 @@ pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
     Ok(file)
 }
 
-fn current_rows(view: &BodyView<'_>, writer: &mut SnapshotWriter) -> Result<(), StateError> {
+fn current_rows(view: &DiskView<'_>, writer: &mut SnapshotWriter) -> Result<(), StateError> {
     let mut lost = LostKey::planted();
     view.keys.scan(&KeyRange::all(), ScanOrder::Forward, true, &mut |key, state| {
         let is_expired = state.is_deletion() && state.mod_revision <= view.horizon;
@@ -80,7 +80,7 @@ fn current_rows(view: &BodyView<'_>, writer: &mut SnapshotWriter) -> Result<(), 
 
 fn undo_rows(
     connection: &Connection,
-    view: &BodyView<'_>,
+    view: &DiskView<'_>,
     writer: &mut SnapshotWriter,
 ) -> Result<(), StateError> {
     let sql = format!(
@@ -110,7 +110,7 @@ fn undo_rows(
 /// yet to keep.
 fn pin_rows(
     connection: &Connection,
-    view: &BodyView<'_>,
+    view: &DiskView<'_>,
     pins: &PinTable,
     writer: &mut SnapshotWriter,
 ) -> Result<(), StateError> {
@@ -138,7 +138,7 @@ fn pin_rows(
     Ok(())
 }
 
-fn with_value(view: &BodyView<'_>, state: StoredVersion) -> Result<RowState, StateError> {
+fn with_value(view: &DiskView<'_>, state: StoredVersion) -> Result<RowState, StateError> {
     Ok(RowState::new(&state, view.value(state.content.clone())?))
 }
 

@@ -17,22 +17,22 @@ use crate::early_writeback::GrowingFile;
 use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 use crate::state::snapshot::parts_floor_of;
-use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
-use crate::state::sqlite::body::keys::{KeyRuns, KeyWriter};
-use crate::state::sqlite::body::lease_rows::{load_leases, store_lease};
-use crate::state::sqlite::body::part_rows::{load_parts, store_part};
-use crate::state::sqlite::body::registers::{
-    Registers, decode_session, load_sessions, store_session,
-};
-use crate::state::sqlite::body::schema::{self, Role};
-use crate::state::sqlite::body::sql::from_sql;
-use crate::state::sqlite::body::transaction_rows::{
-    decode_transaction, load_transactions, store_transaction,
-};
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::database_lock::DatabaseLock;
+use crate::state::sqlite::disk::key_state::{RowWriter, StoredVersion};
+use crate::state::sqlite::disk::keys::{KeyRuns, KeyWriter};
+use crate::state::sqlite::disk::lease_rows::{load_leases, store_lease};
+use crate::state::sqlite::disk::part_rows::{load_parts, store_part};
+use crate::state::sqlite::disk::registers::{
+    Registers, decode_session, load_sessions, store_session,
+};
+use crate::state::sqlite::disk::schema::{self, Role};
+use crate::state::sqlite::disk::sql::from_sql;
+use crate::state::sqlite::disk::transaction_rows::{
+    decode_transaction, load_transactions, store_transaction,
+};
 use crate::state::sqlite::files::remove;
-use crate::state::sqlite::head::layers::Head;
+use crate::state::sqlite::memtable::layers::Memtable;
 use crate::state::{
     AppliedState, GroupState, LeaseTerms, PartTable, SnapshotReader, StateError, TransactionTable,
 };
@@ -131,7 +131,7 @@ pub(crate) fn finish(connection: Connection, building: &Path) -> Result<(), Stat
     File::open(building).and_then(|file| file.sync_all()).map_err(|error| from_io(building, &error))
 }
 
-/// Makes the new file the body, atomically for writers, readers and the next open.
+/// Makes the new file the on-disk state, atomically for writers, readers and the next open.
 fn switch(core: &StateCore, writer: &mut Option<Connection>, new: u64) -> Result<(), StateError> {
     let path = core.files.database(new);
     let mut applier = core.applier.lock();
@@ -142,11 +142,11 @@ fn switch(core: &StateCore, writer: &mut Option<Connection>, new: u64) -> Result
     let _old_lock = core.files.held.release_database();
     let adopt = |opened: Opened| {
         let locks = opened.group.transactions.locks().clone();
-        let mut head = core.head.write();
+        let mut memtable = core.memtable.write();
         let limits = *core.limits.lock();
-        *head = Head::new(opened.registers.clone(), locks, new, limits);
-        core.count_prepared(&head);
-        drop(head);
+        *memtable = Memtable::new(opened.registers.clone(), locks, new, limits);
+        core.count_prepared(&memtable);
+        drop(memtable);
         core.note_leases(&opened.group);
         applier.replace(opened.group, opened.registers.applied, opened.applier);
         core.leases.replaced();

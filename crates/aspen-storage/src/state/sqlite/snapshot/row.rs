@@ -13,7 +13,7 @@ use aspen_core::{ClientId, LeaseId, Revision, TransactionId, TransactionPart, Va
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::state::sqlite::body::key_state::StoredVersion;
+use crate::state::sqlite::disk::key_state::StoredVersion;
 use crate::state::{Live, StateError, Version};
 
 /// One row of a snapshot.

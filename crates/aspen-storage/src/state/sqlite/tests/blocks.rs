@@ -31,7 +31,7 @@ async fn blocks_below_any_changes_answer_as_the_model() {
             let at = some_revision(&model, &mut work).filter(|_| step % 3 == 0);
             compare(&machine, &model, &mut work, at).await;
             let request = ScanRequest::new(work.range());
-            let page = machine.core.head.read().page(&request, machine.revision());
+            let page = machine.core.memtable.read().page(&request, machine.revision());
             if let Ok(page) = page {
                 assert_eq!(page, model.scan(&request, None).unwrap());
                 from_blocks += 1;
@@ -58,7 +58,7 @@ async fn neighbours_are_read_ahead_within_a_bound() {
     for first in (0..5_000).step_by(100) {
         let range = KeyRange::half_open(key(first).into_bytes(), key(first + 100).into_bytes());
         assert_eq!(machine.scan(ScanRequest::new(range), None).await.unwrap().entries.len(), 100);
-        let held = machine.core.head.read().blocks.bytes();
+        let held = machine.core.memtable.read().blocks.bytes();
         assert!(held <= 3 * options().head_bytes_max);
     }
     // A full cache still takes in a range that is read often.
@@ -87,7 +87,7 @@ async fn the_caches_follow_new_limits() {
     }
     let cached =
         || (0..10_000).filter_map(|number| machine.read_in_memory(&[key(number)], None)).count();
-    assert!(machine.core.head.read().blocks.bytes() > 9_900 * 500);
+    assert!(machine.core.memtable.read().blocks.bytes() > 9_900 * 500);
     assert_eq!((cached(), machine.core.head_bytes_max()), (10_000, 1 << 20));
     machine.set_memory_limits(MemoryLimits::within(500_000, 1 << 20));
     assert!(cached() < 1_000);
@@ -110,7 +110,7 @@ async fn deleted_keys_are_skipped_until_one_returns() {
         write(0, (0..100).map(|number| put(number, "v")).collect()).await;
         write(1, (1..99).map(|number| Operation::Delete { key: key(number) }).collect()).await;
         assert_eq!(count(2).await, 2);
-        assert!(machine.core.head.read().deleted.contains(key(50).as_bytes()));
+        assert!(machine.core.memtable.read().deleted.contains(key(50).as_bytes()));
         write(2, vec![put(50, "back")]).await;
         assert_eq!([count(1).await, count(2).await, count(3).await], [100, 2, 3]);
     }

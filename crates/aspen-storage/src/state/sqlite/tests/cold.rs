@@ -50,7 +50,7 @@ async fn slow_lookups_are_spread_over_more_readers() {
     assert_eq!(machine.core.connections.count(), 5 * options().readers);
     assert!(!machine.core.has_long_reader());
 
-    let is_cached = |number| machine.core.head.read().summary(&key(number)).is_some();
+    let is_cached = |number| machine.core.memtable.read().summary(&key(number)).is_some();
     let puts = (3_000..3_005).map(|number| put(number, "new")).collect();
     assert!(!(3_000..3_005).any(is_cached));
     prefetch(&machine.core, &machine.pool, &[entry(2, vec![transaction(puts)])]).await;

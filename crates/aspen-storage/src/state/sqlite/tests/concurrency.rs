@@ -103,7 +103,7 @@ async fn a_failing_flush_stops_writers_but_not_readers_and_loses_nothing() {
     });
     let mut progress = machine.core.progress.subscribe();
     let bound = std::time::Duration::from_secs(60);
-    let is_full = || machine.core.fill(&machine.core.head.read().active) >= 1.0;
+    let is_full = || machine.core.fill(&machine.core.memtable.read().active) >= 1.0;
     let failed = progress.wait_for(|now| now.failing && is_full());
     runtime::timeout(bound, failed).await.unwrap().unwrap();
     assert!(machine.flush().await.is_err());

@@ -11,8 +11,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::support::{GROUP, entry, key, open, options, put, transaction};
-use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal::seal;
+use crate::state::sqlite::disk::schema::{self, Role};
 use crate::state::sqlite::flush::checkpoint::{CHECKPOINT_PAGES, wal_pages};
 use crate::state::{
     SqliteStateMachine, StateError, StateFormat, StateMachine, StateOptions, StateRebuild,

@@ -72,7 +72,7 @@ async fn flushes_snapshots_and_rewrites_do_not_change_the_digest() {
 /// Freezes the active layer without waking the flush thread, like a flush that takes long.
 fn freeze(machine: &SqliteStateMachine) {
     let core = &machine.core;
-    core.applier.lock().freeze(core, &mut core.head.write()).unwrap();
+    core.applier.lock().freeze(core, &mut core.memtable.write()).unwrap();
 }
 
 #[tokio::test]
@@ -86,7 +86,7 @@ async fn a_digest_begins_while_a_flush_is_stuck() {
     freeze(&machine);
     write(2).await.unwrap();
     let _scan = machine.begin_digest().await.unwrap();
-    assert_eq!(machine.core.head.read().active.changes(), 0);
+    assert_eq!(machine.core.memtable.read().active.changes(), 0);
     write(3).await.unwrap();
     other_writer.execute_batch("ROLLBACK").unwrap();
     assert_eq!(machine.flush().await.unwrap(), machine.applied());
@@ -116,7 +116,7 @@ async fn a_layer_that_waits_behind_a_flush_is_read_and_hashed_like_any_other() {
         write().await;
         let (scan, expected) = (busy.freeze_for_digest().await.unwrap(), digest(&idle).await);
         write().await;
-        assert_eq!(busy.core.head.read().layers().count(), 3);
+        assert_eq!(busy.core.memtable.read().layers().count(), 3);
         // A second digest flushes all layers before the first one's job has run.
         assert_eq!(digest(&busy).await, digest(&idle).await);
         assert_eq!(finish(scan).await.unwrap(), expected);

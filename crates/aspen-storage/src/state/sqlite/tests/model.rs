@@ -1,4 +1,5 @@
-//! Comparison with the model: results do not depend on what is in the head and what in the body.
+//! Comparison with the model: results do not depend on what is in the memtable and what in the
+//! on-disk state.
 
 use aspen_core::Revision;
 
@@ -43,7 +44,7 @@ async fn drive(seed: u64, keys: u32, steps: u32) {
     }
 }
 
-/// Drops a machine without flushing, and replays the entries that its body lacks.
+/// Drops a machine without flushing, and replays the entries that its on-disk state lacks.
 async fn reopen(
     machine: std::sync::Arc<crate::state::sqlite::SqliteStateMachine>,
     dir: &std::path::Path,

@@ -9,9 +9,9 @@ use aspen_core::{
 use rusqlite::OpenFlags;
 
 use super::support::{GROUP, compact, database, entry, key, open, options, put, transaction};
-use crate::state::sqlite::body::keys::undo_value_sql;
-use crate::state::sqlite::body::schema;
 use crate::state::sqlite::checksums::vfs;
+use crate::state::sqlite::disk::keys::undo_value_sql;
+use crate::state::sqlite::disk::schema;
 use crate::state::sqlite::files::Files;
 use crate::state::{SqliteStateMachine, StateError, StateFormat, StateMachine, check_dir};
 

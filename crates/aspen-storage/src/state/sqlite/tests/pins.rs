@@ -1,4 +1,4 @@
-//! Tests of the history that pins keep in the body, and of its removal.
+//! Tests of the history that pins keep in the on-disk state, and of its removal.
 
 use std::path::Path;
 
@@ -9,12 +9,12 @@ use aspen_core::{
 use rusqlite::Connection;
 
 use super::support::{GROUP, compact, database, entry, key, open, options, put, transaction};
-use crate::state::sqlite::body::keys::KeyRuns;
-use crate::state::sqlite::body::registers::Registers;
-use crate::state::sqlite::body::schema::{self, Role};
-use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::compaction::history::{compact_chunk, compacted_through, unsynced};
-use crate::state::sqlite::read::view::BodyView;
+use crate::state::sqlite::disk::keys::KeyRuns;
+use crate::state::sqlite::disk::registers::Registers;
+use crate::state::sqlite::disk::schema::{self, Role};
+use crate::state::sqlite::disk::sql::from_sql;
+use crate::state::sqlite::read::view::DiskView;
 use crate::state::sqlite::runs::{ExpiredThrough, Urgency};
 use crate::state::{StateError, StateMachine};
 
@@ -55,7 +55,7 @@ async fn what_a_pin_holds_is_freed_when_it_ends() {
     first.extend(grant_and_pin());
     machine.apply(vec![entry(1, first)]).await.unwrap();
     machine.flush().await.unwrap();
-    // The horizon passes changes in the body, in one flush with them, and deletions.
+    // The horizon passes changes in the on-disk state, in one flush with them, and deletions.
     machine.apply(vec![entry(2, vec![transaction(write(2))])]).await.unwrap();
     machine.flush().await.unwrap();
     let delete = (0..5).map(|n| Operation::Delete { key: key(n) }).collect();
@@ -132,7 +132,7 @@ async fn a_pin_reads_the_same_between_the_chunks_of_compaction() {
 /// How many keys a revision has. A scan must find each with the second value, and so must some
 /// point reads.
 fn read_at(connection: &Connection, layout: &KeyRuns, at: Revision, order: ScanOrder) -> u32 {
-    let view = BodyView::begin(connection, layout).unwrap();
+    let view = DiskView::begin(connection, layout).unwrap();
     let mut keys = Vec::new();
     let mut visit = |key: &[u8], version: crate::state::Version| {
         assert_eq!(version.live.unwrap().value, Value::try_from("second").unwrap());

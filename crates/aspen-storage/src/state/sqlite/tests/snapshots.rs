@@ -8,7 +8,7 @@ use aspen_core::{KeyRange, Revision, ScanRequest};
 use super::support::{GROUP, Work, apply_model, compare, entry, open, put, transaction};
 use crate::state::StateFormat;
 use crate::state::sqlite::SqliteStateMachine;
-use crate::state::sqlite::body::schema;
+use crate::state::sqlite::disk::schema;
 use crate::state::sqlite::snapshot::install;
 use crate::state::{AppliedState, MemoryTables, SnapshotReader, StateError, StateMachine, Tables};
 

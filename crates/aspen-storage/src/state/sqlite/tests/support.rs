@@ -14,8 +14,8 @@ use rand::{RngExt, SeedableRng};
 use rusqlite::{Connection, OpenFlags};
 
 use crate::state::apply::apply_batch;
-use crate::state::sqlite::body::keys::KeyRuns;
 use crate::state::sqlite::checksums::vfs;
+use crate::state::sqlite::disk::keys::KeyRuns;
 use crate::state::sqlite::files::Files;
 use crate::state::sqlite::{HEAD_BYTES_MIN, SqliteStateMachine, StateOptions};
 use crate::state::{
@@ -24,7 +24,7 @@ use crate::state::{
 
 pub(super) const GROUP: GroupId = GroupId::shard(ShardId::new(3));
 
-/// Options that flush only a full head, or on request.
+/// Options that flush only a full memtable, or on request.
 pub(super) fn options() -> StateOptions {
     StateOptions {
         head_bytes_max: HEAD_BYTES_MIN,
@@ -41,7 +41,8 @@ pub(super) fn open_with(dir: &Path, options: StateOptions) -> Arc<SqliteStateMac
     SqliteStateMachine::open_in_format(dir, GROUP, options, StateFormat::SortedRuns).unwrap()
 }
 
-/// Connects to a state's database with valid checksums. It has the keys of this moment as `current`.
+/// Connects to a state's database with valid checksums. It has the keys of this moment as
+/// `current`.
 pub(super) fn database(dir: &Path) -> Connection {
     let files = Files::new(dir);
     let path = files.database(files.generation().unwrap().unwrap());

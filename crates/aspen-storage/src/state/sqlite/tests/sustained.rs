@@ -8,10 +8,10 @@ use std::time::Duration;
 use aspen_core::{Consistency, KeyRange, Operation, Revision, SqlRequest, runtime};
 
 use super::support::{compact, entry, open_with, options, put, transaction};
-use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal::{self, FRAME_BYTES};
+use crate::state::sqlite::disk::schema::{self, Role};
 use crate::state::sqlite::flush::checkpoint::{CHECKPOINT_PAGES, HELD_WAL_BYTES_MIN};
-use crate::state::sqlite::read::view::BodyView;
+use crate::state::sqlite::read::view::DiskView;
 use crate::state::{HEAD_BYTES_MIN, SqliteStateMachine, StateMachine, StateOptions};
 
 const KEYS: u32 = 4_000;
@@ -44,18 +44,18 @@ async fn overwrite(machine: &SqliteStateMachine, indexes: Range<u32>) -> u64 {
 }
 
 fn wal_bytes(machine: &SqliteStateMachine) -> u64 {
-    wal::path_of(&machine.core.body().path).metadata().unwrap().len()
+    wal::path_of(&machine.core.disk().path).metadata().unwrap().len()
 }
 
 #[tokio::test]
 async fn the_write_ahead_log_stays_short_while_reads_overlap() {
     let dir = tempfile::tempdir().unwrap();
     let machine = loaded(dir.path(), 5).await;
-    let connect = || schema::open(&machine.core.body().path, Role::Reader, &options()).unwrap();
+    let connect = || schema::open(&machine.core.disk().path, Role::Reader, &options()).unwrap();
     let (connections, mut view) = ([connect(), connect()], None);
     let read = async {
         for connection in connections.iter().cycle() {
-            view.replace(BodyView::begin(connection, &machine.core.body().keys).unwrap());
+            view.replace(DiskView::begin(connection, &machine.core.disk().keys).unwrap());
             runtime::sleep(Duration::from_millis(2)).await;
         }
     };

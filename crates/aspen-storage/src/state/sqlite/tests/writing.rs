@@ -1,4 +1,4 @@
-//! Tests of flushes into the body, on a full disk too.
+//! Tests of flushes into the on-disk state, on a full disk too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,13 +7,13 @@ use aspen_core::{Revision, Value, runtime};
 use rusqlite::Connection;
 
 use super::support::{GROUP, entry, key, open, open_with, options, position, put, transaction};
-use crate::state::sqlite::body::keys::KeyRuns;
-use crate::state::sqlite::body::registers::Registers;
-use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal;
+use crate::state::sqlite::disk::keys::KeyRuns;
+use crate::state::sqlite::disk::registers::Registers;
+use crate::state::sqlite::disk::schema::{self, Role};
 use crate::state::sqlite::flush::write::{OldValues, write_frozen};
-use crate::state::sqlite::head::layers::{FrozenLayer, Layer};
-use crate::state::sqlite::read::view::BodyView;
+use crate::state::sqlite::memtable::layers::{FrozenLayer, Layer};
+use crate::state::sqlite::read::view::DiskView;
 use crate::state::sqlite::snapshot::install::finish;
 use crate::state::{AppliedState, Live, StateError, StateMachine, StateOptions};
 
@@ -54,7 +54,7 @@ fn a_flush_that_does_not_fit_changes_nothing_and_succeeds_later() {
         assert!(connection.is_autocommit());
         assert_eq!(Registers::load(&connection).unwrap(), Registers::default());
         assert_eq!(
-            BodyView::begin(&connection, &keys)
+            DiskView::begin(&connection, &keys)
                 .unwrap()
                 .at(key(7).as_bytes(), Revision::ZERO)
                 .unwrap(),
@@ -73,14 +73,14 @@ fn a_layer_written_twice_is_written_once() {
     let frozen = frozen(10);
     write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None), 1_000).unwrap();
     write_frozen(&connection, &keys, &frozen, OldValues::Copy(&|_| None), 1_000).unwrap();
-    let view = BodyView::begin(&connection, &keys).unwrap();
+    let view = DiskView::begin(&connection, &keys).unwrap();
     assert_eq!(view.at(key(3).as_bytes(), Revision::ZERO).unwrap(), None);
     assert!(view.at(key(3).as_bytes(), Revision::new(1)).unwrap().is_some());
 }
 
 /// The log is purged only after such a flush, so it would grow for as long as the writes go on.
 #[tokio::test]
-async fn a_flush_on_request_ends_while_the_head_fills_faster_than_it_is_flushed() {
+async fn a_flush_on_request_ends_while_the_memtable_fills_faster_than_it_is_flushed() {
     let dir = tempfile::tempdir().unwrap();
     let (machine, value) = (open(dir.path()), "v".repeat(options().head_bytes_max));
     let write = async {
@@ -111,7 +111,7 @@ async fn the_write_ahead_log_shrinks_after_a_burst_and_is_not_part_of_the_size()
     machine.apply(vec![entry(1, vec![transaction(burst)])]).await.unwrap();
     machine.flush().await.unwrap();
     let shrunk = async {
-        while wal::path_of(&machine.core.body().path).metadata().unwrap().len() > 100_000 {
+        while wal::path_of(&machine.core.disk().path).metadata().unwrap().len() > 100_000 {
             runtime::sleep(Duration::from_millis(10)).await;
         }
     };

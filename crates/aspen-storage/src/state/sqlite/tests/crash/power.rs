@@ -11,8 +11,8 @@ use super::history::History;
 use super::verify::verify;
 use super::wal::{before_seal, header_bytes, salts, valid_bytes};
 use crate::state::fault_point::FaultPoint;
-use crate::state::sqlite::body::registers::Registers;
-use crate::state::sqlite::body::schema::{self, Role};
+use crate::state::sqlite::disk::registers::Registers;
+use crate::state::sqlite::disk::schema::{self, Role};
 use crate::state::sqlite::tests::support::options;
 
 const DATABASE: &str = "state-1.db";
@@ -76,7 +76,7 @@ impl Capture {
         self.is(FaultPoint::FlushCommitted) || self.is(FaultPoint::CheckpointDone)
     }
 
-    /// The last entry in the body.
+    /// The last entry in the on-disk state.
     fn applied(&self) -> u64 {
         let copy = tempfile::tempdir().unwrap();
         for name in [DATABASE, WAL] {

@@ -6,8 +6,8 @@ use aspen_core::{KeyRange, KeyValue, Projection, Revision, SCAN_RESULTS_MAX, Sca
 
 use super::child::Progress;
 use super::history::History;
-use crate::state::sqlite::body::registers::{Registers, load_sessions};
-use crate::state::sqlite::body::schema::{self, Role};
+use crate::state::sqlite::disk::registers::{Registers, load_sessions};
+use crate::state::sqlite::disk::schema::{self, Role};
 use crate::state::sqlite::tests::support::{open, options};
 use crate::state::sqlite::{SqliteStateMachine, check_dir};
 use crate::state::{MemoryTables, SnapshotReader, StateMachine, Tables};
@@ -49,10 +49,11 @@ pub(super) async fn verify(
     }
 }
 
-/// Compares every register, session, key and past revision of a state whose body holds everything.
+/// Compares every register, session, key and past revision of a state whose on-disk state holds
+/// everything.
 async fn same_state(machine: &SqliteStateMachine, model: &MemoryTables) -> Result<(), String> {
     let group = model.group();
-    let connection = schema::open(&machine.core.body().path, Role::Reader, &options());
+    let connection = schema::open(&machine.core.disk().path, Role::Reader, &options());
     let connection = connection.map_err(|error| error.to_string())?;
     let registers = Registers::load(&connection).map_err(|error| error.to_string())?;
     let sessions = load_sessions(&connection).map_err(|error| error.to_string())?;

@@ -225,9 +225,9 @@ async fn a_raw_key_is_searched_and_not_scanned_for() {
     assert!(plan.iter().any(|step| step.contains("VIRTUAL TABLE INDEX 0:=")), "{plan:?}");
 }
 
-/// A replaced body changes nothing for queries.
+/// A replaced on-disk state changes nothing for queries.
 #[tokio::test(flavor = "multi_thread")]
-async fn queries_go_on_after_a_snapshot_replaced_the_body() {
+async fn queries_go_on_after_a_snapshot_replaced_the_database() {
     let (dir, other_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (machine, other) = (open(dir.path()), open(other_dir.path()));
     machine.apply(vec![entry(1, vec![transaction(vec![put(1, "old")])])]).await.unwrap();

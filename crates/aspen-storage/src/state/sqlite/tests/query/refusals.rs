@@ -56,7 +56,7 @@ async fn nothing_is_written_attached_or_set() {
     assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
-/// The body's tables, SQLite's own, and those that are functions of the database.
+/// The on-disk state's tables, SQLite's own, and those that are functions of the database.
 const INTERNAL: [&str; 17] = [
     "meta",
     "register",

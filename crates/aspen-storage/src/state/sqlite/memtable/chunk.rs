@@ -1,31 +1,31 @@
-//! Ranges of the head's layers, merged by key for scans.
+//! Ranges of the memtable's layers, merged by key for scans.
 
 use std::collections::btree_map::Range;
 
 use aspen_core::{Key, KeyRange, Revision, ScanOrder};
 
-use super::layers::{Chain, Head};
+use super::layers::{Chain, Memtable};
 use crate::state::Version;
 
-/// How many keys of the head one step of a scan copies at most.
-const HEAD_CHUNK_KEYS_MAX: usize = 1024;
+/// How many keys of the memtable one step of a scan copies at most.
+const CHUNK_KEYS_MAX: usize = 1024;
 
-/// A chunk of the head, copied for one step of a scan.
+/// A chunk of the memtable, copied for one step of a scan.
 pub(crate) struct Chunk {
     /// Keys with a version at the scan's revision, in the scan's order, deletions included.
     pub(crate) entries: Vec<(Key, Version)>,
-    /// The range after the chunk; `None` when the head has no more.
+    /// The range after the chunk; `None` when the memtable has no more.
     pub(crate) rest: Option<KeyRange>,
     /// The part of the range that the chunk covers.
     pub(crate) covers: KeyRange,
-    /// The revision that the view of the body must cover for the two to make one state.
-    pub(crate) body_revision: Revision,
+    /// The revision that the view of the on-disk state must cover for the two to make one state.
+    pub(crate) disk_revision: Revision,
 }
 
 /// A key, with its version at the scan's revision if the layers hold that.
 type KeyAt<'a> = (&'a Key, Option<&'a Version>);
 
-impl Head {
+impl Memtable {
     /// Returns a range of each layer, newest first. Those of missing layers are empty.
     fn ranges<'a>(&'a self, range: &KeyRange) -> [Range<'a, Key, Chain>; 3] {
         let mut layers = self.layers();
@@ -50,7 +50,7 @@ impl Head {
         at: Revision,
         keys_max: usize,
     ) -> Chunk {
-        let keys_max = keys_max.clamp(1, HEAD_CHUNK_KEYS_MAX);
+        let keys_max = keys_max.clamp(1, CHUNK_KEYS_MAX);
         let mut entries = Vec::new();
         let last = match order {
             ScanOrder::Forward => take(self.recent(range, at), keys_max, &mut entries),
@@ -61,7 +61,7 @@ impl Head {
         };
         let (covers, rest) = split(range, order, last);
         debug_assert!(entries.iter().all(|(key, _)| covers.contains(key.as_bytes())));
-        Chunk { entries, rest, covers, body_revision: self.body_revision }
+        Chunk { entries, rest, covers, disk_revision: self.disk_revision }
     }
 }
 

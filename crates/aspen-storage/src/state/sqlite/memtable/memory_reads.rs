@@ -1,4 +1,4 @@
-//! Reads and pages that the head answers alone, on the caller's thread.
+//! Reads and pages that the memtable answers alone, on the caller's thread.
 
 use aspen_core::{
     Key, KeyRange, KeyValue, Projection, ReadBytes, ReadReply, Revision, ScanOrder, ScanPage,
@@ -6,7 +6,7 @@ use aspen_core::{
 };
 use bytes::Bytes;
 
-use super::layers::Head;
+use super::layers::Memtable;
 use crate::state::{PageBuilder, Version};
 
 /// The largest page that is cached. Larger ones are of exports and backups, which read a key once.
@@ -15,21 +15,21 @@ const CACHED_PAGE_KEYS_MAX: u32 = 2_000;
 /// How many keys and blocks a page may pass, deleted ones included: writers wait meanwhile.
 const PAGE_STEPS_MAX: usize = 2 * CACHED_PAGE_KEYS_MAX as usize;
 
-/// Why the head cannot answer a page.
+/// Why the memtable cannot answer a page.
 pub(crate) enum PageMiss {
     /// It lacks so many keys from this one on, at most.
     From(Bytes, usize),
-    /// The page is for the readers of the body in any case.
+    /// The page is for the readers of the on-disk state in any case.
     Unsuitable,
 }
 
-impl Head {
-    /// A key at a revision; `None` when only the body knows whether it exists.
+impl Memtable {
+    /// A key at a revision; `None` when only the on-disk state knows whether it exists.
     pub(crate) fn entry(&self, key: &Key, at: Revision) -> Option<Option<KeyValue>> {
         if let Some(version) = self.in_layers(key, at) {
             return Some(version.to_key_value(key));
         }
-        if self.body_revision == Revision::ZERO {
+        if self.disk_revision == Revision::ZERO {
             return Some(None);
         }
         let Some(block) = self.blocks.get(key.as_bytes(), at) else {
@@ -40,7 +40,7 @@ impl Head {
             .map_or(Some(None), |row| block.copied_entry(row, key).map(Some))
     }
 
-    /// The answer to a read; `None` when it needs the body, or fails.
+    /// The answer to a read; `None` when it needs the on-disk state, or fails.
     pub(crate) fn read(&self, keys: &[Key], at: Option<Revision>) -> Option<ReadReply> {
         let revision = self.registers.resolve(at).ok()?;
         let (mut values, mut bytes) = (Vec::with_capacity(keys.len()), ReadBytes::default());

@@ -13,8 +13,8 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Result, ffi};
 
 use super::in_runs::decode;
-use crate::state::sqlite::body::key_state::{Content, StoredVersion};
-use crate::state::sqlite::body::sql::{lease_in, revision_in};
+use crate::state::sqlite::disk::key_state::{Content, StoredVersion};
+use crate::state::sqlite::disk::sql::{lease_in, revision_in};
 use crate::state::sqlite::runs::{Cursor, Runs, Snapshot};
 
 const KEY_COLUMN: c_int = 0;

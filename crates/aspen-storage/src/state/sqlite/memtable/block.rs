@@ -1,4 +1,4 @@
-//! Blocks of neighbouring keys of the body, packed into one allocation.
+//! Blocks of neighbouring keys of the on-disk state, packed into one allocation.
 
 use std::num::NonZeroU64;
 
@@ -10,7 +10,7 @@ use crate::state::Summary;
 /// What a block costs beside its rows and bounds: allocations, and its place in the cache.
 const BLOCK_OVERHEAD_BYTES: usize = 256;
 
-/// All keys that exist in a range of the body, at one revision of it.
+/// All keys that exist in a range of the on-disk state, at one revision of it.
 #[derive(Debug)]
 pub(crate) struct Block {
     /// The end of the range, exclusive; `None` for the end of all keys.

@@ -1,4 +1,4 @@
-//! The SQLite file below the head: its schema, and connections to it.
+//! The SQLite file below the memtable: its schema, and connections to it.
 //!
 //! | table | what |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! The head: recent changes in memory, which the log covers and the body does not hold yet.
+//! The memtable: recent changes in memory, which the log covers and the on-disk state does not hold
+//! yet.
 
 pub(crate) mod answers;
 pub(super) mod block;

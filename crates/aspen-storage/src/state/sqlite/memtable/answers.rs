@@ -1,17 +1,17 @@
-//! The results that a batch of reads gets from the head.
+//! The results that a batch of reads gets from the memtable.
 
 use aspen_core::{Key, ReadBytes, ReadReply, Revision};
 
-use super::layers::Head;
+use super::layers::Memtable;
 use crate::state::StateError;
 use crate::state::sqlite::read::pool::KeyLookup;
 
-/// The replies so far, and the keys to look up in the body.
+/// The replies so far, and the keys to look up in the on-disk state.
 #[derive(Default)]
-pub(crate) struct HeadAnswers {
-    /// One per request, with `None` for every key that only the body knows.
+pub(crate) struct MemtableAnswers {
+    /// One per request, with `None` for every key that only the on-disk state knows.
     pub(crate) replies: Vec<Result<ReadReply, StateError>>,
-    /// Keys to look up in the body.
+    /// Keys to look up in the on-disk state.
     pub(crate) wanted: Vec<KeyLookup>,
     /// The place of each of them in the replies: request and key.
     pub(crate) places: Vec<(usize, usize)>,
@@ -19,22 +19,22 @@ pub(crate) struct HeadAnswers {
     pub(crate) found: Vec<ReadBytes>,
 }
 
-impl HeadAnswers {
+impl MemtableAnswers {
     /// Reads every request, each at the revision that it names.
-    pub(crate) fn new(head: &Head, requests: &[(Vec<Key>, Option<Revision>)]) -> Self {
+    pub(crate) fn new(memtable: &Memtable, requests: &[(Vec<Key>, Option<Revision>)]) -> Self {
         let mut answers = Self::default();
         for (keys, at) in requests {
-            let revision = head.registers.resolve(*at);
-            let reply = revision.and_then(|revision| answers.read(head, keys, revision));
+            let revision = memtable.registers.resolve(*at);
+            let reply = revision.and_then(|revision| answers.read(memtable, keys, revision));
             answers.replies.push(reply);
         }
         answers
     }
 
-    /// Reads the next request. One that exceeds its limit looks nothing up in the body.
+    /// Reads the next request. One that exceeds its limit looks nothing up in the on-disk state.
     fn read(
         &mut self,
-        head: &Head,
+        memtable: &Memtable,
         keys: &[Key],
         revision: Revision,
     ) -> Result<ReadReply, StateError> {
@@ -43,7 +43,7 @@ impl HeadAnswers {
         let mut bytes = ReadBytes::default();
         let mut values = Vec::with_capacity(keys.len());
         for (place, key) in keys.iter().enumerate() {
-            let known = head.entry(key, revision);
+            let known = memtable.entry(key, revision);
             if known.is_none() {
                 self.wanted.push(KeyLookup { key: key.clone(), at: revision, request });
                 self.places.push((request, place));

@@ -1,4 +1,4 @@
-//! The parts of transactions over several shards in the body: a row for each.
+//! The parts of transactions over several shards in the on-disk state: a row for each.
 
 use aspen_core::{Revision, TransactionPart, codec};
 use rusqlite::{Connection, params};

@@ -1,4 +1,4 @@
-//! Leases in the body: a row for each, and a row for each key that is attached to one.
+//! Leases in the on-disk state: a row for each, and a row for each key that is attached to one.
 
 use std::collections::BTreeMap;
 

@@ -1,14 +1,14 @@
-//! The memory limits of the head, which can change while the state machine runs.
+//! The memory limits of the memtable, which can change while the state machine runs.
 
 use parking_lot::RwLockWriteGuard;
 
 use crate::state::sqlite::SqliteStateMachine;
-use crate::state::sqlite::body::keys::KeyRuns;
 use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::disk::keys::KeyRuns;
 use crate::state::{HEAD_BYTES_MIN, StateOptions};
 
 /// The limit of a group's cached versions; summaries get half as much. Their hash tables grow under
-/// the head's lock, so larger ones would stall requests.
+/// the memtable's lock, so larger ones would stall requests.
 const WARM_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The bytes of blocks that are evicted under one acquisition of the lock.
@@ -85,21 +85,23 @@ impl SqliteStateMachine {
     #[doc(hidden)]
     pub fn set_memory_limits(&self, limits: MemoryLimits) {
         // Evictions take a while, so they come before the lock. A new generation may come between.
-        limits.limit_runs(&self.core.body().keys);
-        let mut head = self.core.head.write();
-        while head.blocks.bytes() > limits.shared_bytes.saturating_add(EVICTION_STEP_BYTES) {
-            head.shared_bytes_max = head.blocks.bytes() - EVICTION_STEP_BYTES;
-            head.trim_blocks();
-            RwLockWriteGuard::bump(&mut head);
+        limits.limit_runs(&self.core.disk().keys);
+        let mut memtable = self.core.memtable.write();
+        while memtable.blocks.bytes() > limits.shared_bytes.saturating_add(EVICTION_STEP_BYTES) {
+            memtable.shared_bytes_max = memtable.blocks.bytes() - EVICTION_STEP_BYTES;
+            memtable.trim_blocks();
+            RwLockWriteGuard::bump(&mut memtable);
         }
         *self.core.limits.lock() = limits;
-        head.shared_bytes_max = limits.shared_bytes;
-        limits.limit_runs(&head.keys);
-        head.trim_blocks();
-        let evicted =
-            (head.warm.resize(limits.warm_bytes), head.summaries.resize(limits.summary_bytes));
+        memtable.shared_bytes_max = limits.shared_bytes;
+        limits.limit_runs(&memtable.keys);
+        memtable.trim_blocks();
+        let evicted = (
+            memtable.warm.resize(limits.warm_bytes),
+            memtable.summaries.resize(limits.summary_bytes),
+        );
         // Freeing a large cache takes a while, so it happens outside the lock.
-        drop(head);
+        drop(memtable);
         drop(evicted);
     }
 }

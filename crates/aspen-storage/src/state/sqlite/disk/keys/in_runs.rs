@@ -7,9 +7,9 @@ use aspen_core::{KeyRange, LeaseId, Revision, ScanOrder};
 use bytes::Bytes;
 
 use crate::state::StateError;
-use crate::state::sqlite::body::key_state::{Content, StoredVersion};
-use crate::state::sqlite::body::schema::INLINE_BYTES_MAX;
-use crate::state::sqlite::body::sql::from_sql;
+use crate::state::sqlite::disk::key_state::{Content, StoredVersion};
+use crate::state::sqlite::disk::schema::INLINE_BYTES_MAX;
+use crate::state::sqlite::disk::sql::from_sql;
 use crate::state::sqlite::runs::{
     BatchWriter, Cursor, Decoder, Found, Malformed, RUN_VALUE_BYTES_MAX, Record, RunReader,
     ValuePlace, put_varint,

@@ -1,8 +1,8 @@
-//! Ranges of the body that hold only deleted keys, which scans can skip.
+//! Ranges of the on-disk state that hold only deleted keys, which scans can skip.
 //!
-//! A deleted key keeps its row until it is compacted, so the head of a queue can lie behind
+//! A deleted key keeps its row until it is compacted, so the memtable of a queue can lie behind
 //! millions of them. The first scan that passes such a range records it. Like a cached block, it is
-//! updated before the head lets go of a layer with a key in it.
+//! updated before the memtable lets go of a layer with a key in it.
 
 use aspen_core::{Key, KeyRange, Revision, ScanOrder};
 
@@ -52,7 +52,7 @@ impl DeletedRanges {
         }
     }
 
-    /// Notes the newest version of a key that has reached the body.
+    /// Notes the newest version of a key that has reached the on-disk state.
     pub(crate) fn absorb(&mut self, key: &Key, newest: &Version) {
         let Some(at) = self.find(key.as_bytes()) else { return };
         if newest.live.is_none() {

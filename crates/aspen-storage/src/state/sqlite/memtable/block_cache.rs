@@ -1,7 +1,7 @@
-//! The cache of ranges of the body, in blocks that do not overlap.
+//! The cache of ranges of the on-disk state, in blocks that do not overlap.
 //!
-//! A block holds for every revision from its own on, below the layers of the head: it is removed
-//! before the head lets go of a layer with a key in its range.
+//! A block holds for every revision from its own on, below the layers of the memtable: it is
+//! removed before the memtable lets go of a layer with a key in its range.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -92,7 +92,7 @@ impl BlockCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::sqlite::head::block::BlockBuilder;
+    use crate::state::sqlite::memtable::block::BlockBuilder;
 
     const AT: Revision = Revision::new(5);
 

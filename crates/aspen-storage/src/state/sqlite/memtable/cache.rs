@@ -1,4 +1,4 @@
-//! The cache of newest versions in the body.
+//! The cache of newest versions in the on-disk state.
 //!
 //! It keeps whole versions for point reads, and summaries, of which far more fit, for writes that
 //! only need to know what they replace.
@@ -48,9 +48,9 @@ impl CacheEntry for Summary {
 /// the old one, and the previous old one is evicted, two entries with each new one: freeing all at
 /// once takes milliseconds, for which the lock would be held.
 ///
-/// An entry is of the newest version of its key in the body, or is shadowed by a newer one in the
-/// head. The flush thread keeps it so: before the head lets a layer go, its versions are here,
-/// or its keys are not.
+/// An entry is of the newest version of its key in the on-disk state, or is shadowed by a newer one
+/// in the memtable. The flush thread keeps it so: before the memtable lets a layer go, its versions
+/// are here, or its keys are not.
 #[derive(Debug)]
 pub(crate) struct VersionCache<K> {
     young: Map<K>,

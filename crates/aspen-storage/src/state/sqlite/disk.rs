@@ -1,4 +1,4 @@
-//! The body: the SQLite file below the head, its tables and their rows.
+//! The on-disk state: the SQLite file below the memtable, its tables and their rows.
 
 pub(crate) mod ended_leases;
 pub(crate) mod format;

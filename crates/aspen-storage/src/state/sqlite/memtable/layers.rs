@@ -1,4 +1,4 @@
-//! The layers of the head: recent changes in memory, by key and by revision.
+//! The layers of the memtable: recent changes in memory, by key and by revision.
 
 use std::collections::btree_map::Entry as MapEntry;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -16,8 +16,8 @@ use super::block_cache::BlockCache;
 use super::cache::VersionCache;
 use super::deleted_ranges::DeletedRanges;
 use super::limits::MemoryLimits;
-use crate::state::sqlite::body::keys::KeyRuns;
-use crate::state::sqlite::body::registers::Registers;
+use crate::state::sqlite::disk::keys::KeyRuns;
+use crate::state::sqlite::disk::registers::Registers;
 use crate::state::{
     AppliedState, LeaseTerms, Live, LockTable, Session, StateError, Summary, TransactionState,
     Version,
@@ -200,7 +200,7 @@ fn detach(leased: &mut BTreeMap<LeaseId, BTreeSet<Key>>, lease: LeaseId, key: &K
     }
 }
 
-/// A layer on its way to the body, with everything that becomes durable with it.
+/// A layer on its way to the on-disk state, with everything that becomes durable with it.
 #[derive(Debug)]
 pub(crate) struct FrozenLayer {
     pub(crate) layer: Layer,
@@ -217,18 +217,18 @@ pub(crate) struct FrozenLayer {
     pub(crate) parts: Vec<TransactionPart>,
 }
 
-/// Everything that is read without the body.
+/// Everything that is read without the on-disk state.
 #[derive(Debug)]
-pub(crate) struct Head {
+pub(crate) struct Memtable {
     pub(crate) active: Layer,
     pub(crate) frozen: Option<Arc<FrozenLayer>>,
     /// A layer that a digest froze during the flush of `frozen`, and which is flushed next.
     pub(crate) queued: Option<Arc<FrozenLayer>>,
-    /// Newest versions that the body holds.
+    /// Newest versions that the on-disk state holds.
     pub(crate) warm: VersionCache<Version>,
-    /// Summaries of newest versions that the body holds.
+    /// Summaries of newest versions that the on-disk state holds.
     pub(crate) summaries: VersionCache<Summary>,
-    /// Ranges of the body that were read lately.
+    /// Ranges of the on-disk state that were read lately.
     pub(crate) blocks: BlockCache,
     pub(crate) deleted: DeletedRanges,
     /// What the blocks, the layers and the cache of the runs may take together, in bytes.
@@ -237,20 +237,20 @@ pub(crate) struct Head {
     pub(crate) registers: Registers,
     /// The locks of transactions over several shards, as of the registers.
     pub(crate) locks: LockTable,
-    /// The position up to which the body holds everything.
+    /// The position up to which the on-disk state holds everything.
     pub(crate) flushed: AppliedState,
-    /// The revision up to which the body holds everything. A read transaction begun before it was
-    /// reached misses changes that the head no longer has.
-    pub(crate) body_revision: Revision,
+    /// The revision up to which the on-disk state holds everything. A read transaction begun before
+    /// it was reached misses changes that the memtable no longer has.
+    pub(crate) disk_revision: Revision,
     /// The revision of the last load. Its keys pass for older, so no earlier state can be read.
     loaded: Revision,
-    /// The generation of the database file that is the body.
+    /// The generation of the database file that is the on-disk state.
     pub(crate) generation: u64,
     pub(crate) keys: KeyRuns,
 }
 
-impl Head {
-    /// An empty head over a body.
+impl Memtable {
+    /// An empty memtable over an on-disk state.
     pub(crate) fn new(
         registers: Registers,
         locks: LockTable,
@@ -267,7 +267,7 @@ impl Head {
             deleted: DeletedRanges::default(),
             shared_bytes_max: limits.shared_bytes,
             flushed: registers.applied.clone(),
-            body_revision: registers.revision,
+            disk_revision: registers.revision,
             loaded: Revision::ZERO,
             registers,
             locks,
@@ -298,7 +298,7 @@ impl Head {
         self.layers().map(Layer::bytes).sum()
     }
 
-    /// A key's newest version at or below a revision; `None` when only the body knows.
+    /// A key's newest version at or below a revision; `None` when only the on-disk state knows.
     pub(crate) fn at(&self, key: &Key, at: Revision) -> Option<&Version> {
         self.in_layers(key, at).or_else(|| self.warm_at(key, at))
     }
@@ -311,25 +311,25 @@ impl Head {
         self.warm.get(key).filter(|version| version.mod_revision <= at)
     }
 
-    /// A summary of a key's newest version; `None` when only the body knows.
+    /// A summary of a key's newest version; `None` when only the on-disk state knows.
     pub(crate) fn summary(&self, key: &Key) -> Option<Summary> {
         let recent = self.layers().find_map(|layer| layer.chain(key));
         let recent = recent.map(|chain| Summary::from(&chain.newest));
         let kept = || self.summaries.get(key).copied();
         // A block does not tell when a key that it lacks was deleted.
         let in_block = || {
-            let block = self.blocks.get(key.as_bytes(), self.body_revision)?;
+            let block = self.blocks.get(key.as_bytes(), self.disk_revision)?;
             Some(block.summary(block.search(key.as_bytes()).ok()?))
         };
         recent.or_else(kept).or_else(|| self.warm.get(key).map(Summary::from)).or_else(in_block)
     }
 
-    /// The keys of a lease, in order, given those that the body names. What the head knows of a key
-    /// is newer than the body.
-    pub(crate) fn leased(&self, lease: LeaseId, in_body: Vec<Key>) -> BTreeSet<Key> {
+    /// The keys of a lease, in order, given those that the on-disk state names. What the memtable
+    /// knows of a key is newer than the on-disk state.
+    pub(crate) fn leased(&self, lease: LeaseId, on_disk: Vec<Key>) -> BTreeSet<Key> {
         let here = |key: &Key| self.layers().find_map(|layer| layer.chain(key));
         let mut keys: BTreeSet<Key> =
-            in_body.into_iter().filter(|key| here(key).is_none()).collect();
+            on_disk.into_iter().filter(|key| here(key).is_none()).collect();
         for key in self.layers().flat_map(|layer| layer.leased(lease)) {
             let newest = here(key).and_then(|chain| chain.newest.live.as_ref());
             if newest.is_some_and(|live| live.lease == Some(lease)) {
@@ -339,8 +339,8 @@ impl Head {
         keys
     }
 
-    /// Takes over a key's newest version from a layer that has reached the body, or only drops what
-    /// is cached of the key.
+    /// Takes over a key's newest version from a layer that has reached the on-disk state, or only
+    /// drops what is cached of the key.
     pub(crate) fn absorb(&mut self, key: &Key, newest: &Version, is_cached: bool) {
         if is_cached {
             self.warm.insert(key.clone(), newest.clone());
@@ -370,24 +370,25 @@ impl Head {
     }
 
     /// The range around a key from which a block can be read; `None` when it has one, or while the
-    /// body changes.
+    /// on-disk state changes.
     pub(crate) fn block_gap(&self, key: &[u8]) -> Option<KeyRange> {
         self.frozen.is_none().then(|| self.blocks.gap(key))?
     }
 
-    /// Caches a block, if the body is still as it was read and no flush is under way.
+    /// Caches a block, if the on-disk state is still as it was read and no flush is under way.
     pub(crate) fn keep_block(&mut self, start: Bytes, block: Block) {
-        if self.frozen.is_none() && block.revision == self.body_revision {
+        if self.frozen.is_none() && block.revision == self.disk_revision {
             self.blocks.insert(start, block);
             self.trim_blocks();
         }
     }
 
-    /// Caches what a reader found in the body at a revision, if it is certainly the newest there:
-    /// the body holds nothing later, and no layer with a later version is just moving into it.
+    /// Caches what a reader found in the on-disk state at a revision, if it is certainly the newest
+    /// there: the on-disk state holds nothing later, and no layer with a later version is just
+    /// moving into it.
     pub(crate) fn keep_warm(&mut self, entry: &KeyValue, at: Revision) {
         let moving = |frozen: &Arc<FrozenLayer>| frozen.layer.chain(&entry.key).is_some();
-        if self.body_revision <= at && !self.frozen.as_ref().is_some_and(moving) {
+        if self.disk_revision <= at && !self.frozen.as_ref().is_some_and(moving) {
             self.warm.insert(entry.key.clone(), Version::of(entry));
         }
     }

@@ -1,4 +1,4 @@
-//! The row of a group's registers and position in the body, and the rows of its sessions.
+//! The row of a group's registers and position in the on-disk state, and the rows of its sessions.
 
 use std::collections::BTreeMap;
 

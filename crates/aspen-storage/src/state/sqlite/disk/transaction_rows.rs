@@ -1,4 +1,4 @@
-//! Transactions over several shards in the body: a row for each.
+//! Transactions over several shards in the on-disk state: a row for each.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
-//! Pins in the body: a row for each.
+//! Pins in the on-disk state: a row for each.
 
 use rusqlite::{Connection, params};
 
 use super::sql::{from_sql, lease_in, lease_out, revision_in, revision_out};
 use crate::state::{PinTable, StateError};
 
-/// Replaces the body's pins.
+/// Replaces the on-disk state's pins.
 pub(crate) fn store_pins(connection: &Connection, pins: &PinTable) -> Result<(), StateError> {
     if load_pins(connection)? == *pins {
         return Ok(());
