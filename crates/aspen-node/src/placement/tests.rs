@@ -13,7 +13,7 @@ use aspen_sharding::placement::{
 };
 use aspen_sharding::{ShardCount, Topology};
 
-use super::{Downtime, PlacementInput, PlacementSettings, lost_meta_voters, replication, status};
+use super::{Downtime, PlacementInput, PlacementSettings, lost_meta_voters, status};
 use crate::registry::Registry;
 
 fn ids(raw: impl IntoIterator<Item = u64>) -> impl Iterator<Item = NodeId> {

@@ -1,5 +1,4 @@
-//! The state machine on SQLite: a bounded in-memory memtable of recent changes over an on-disk
-//! state.
+//! The state machine on SQLite: a bounded memtable of recent changes over an on-disk state.
 //!
 //! * Applying an entry changes the memtable only (`memtable`, `tables`, `applier`); the Raft log
 //!   makes it durable. Reads merge both (`scan`, `pool`).
