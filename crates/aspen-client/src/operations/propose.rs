@@ -52,6 +52,8 @@ pub(crate) struct ProposeCall<'a> {
     /// Whether it is a step of a large load. Even a small step then waits behind the others.
     is_bulk_load: bool,
     sent_before: bool,
+    /// The last refusal that waiting is unlikely to end.
+    obstacle: Option<WriteFailure>,
 }
 
 impl<'a> ProposeCall<'a> {
@@ -71,7 +73,7 @@ impl<'a> ProposeCall<'a> {
             && shared.loaded_bytes.fetch_add(bytes as u64, Relaxed) + bytes as u64
                 >= BULK_LOAD_BYTES;
         let request = ClientRequest::Propose { group, session, command };
-        Self { shard, attempts, request, bytes, is_bulk_load, sent_before: false }
+        Self { shard, attempts, request, bytes, is_bulk_load, sent_before: false, obstacle: None }
     }
 
     pub(crate) fn etcd(
@@ -84,7 +86,15 @@ impl<'a> ProposeCall<'a> {
             EncodedRequest::new(&ProposeEtcd { session, command }).map_err(write_error)?;
         let attempts = Attempts::new(&shard.shared, shard.group(), Affinity::Leader, deadline);
         let (bytes, request) = (request.len_bytes(), request.into());
-        Ok(Self { shard, attempts, request, bytes, is_bulk_load: false, sent_before: false })
+        Ok(Self {
+            shard,
+            attempts,
+            request,
+            bytes,
+            is_bulk_load: false,
+            sent_before: false,
+            obstacle: None,
+        })
     }
 
     async fn send(&self, peer: &PeerAddress) -> Result<ClientResponse, CallError> {
@@ -122,6 +132,12 @@ impl<'a> ProposeCall<'a> {
             if self.is_bulk_load {
                 self.attempts.allow_for_transfer();
             }
+        }
+        // The caller's timeout must not hide that it has to free space.
+        if let Some(full @ WriteFailure::DiskFull(_)) = self.obstacle.take()
+            && !self.sent_before
+        {
+            return Err(self.fail(full));
         }
         let end = self.attempts.describe_end();
         Err(self.fail(match self.attempts.was_unavailable() {
@@ -196,10 +212,11 @@ impl<'a> ProposeCall<'a> {
         failure: WriteFailure,
         retry_time: Duration,
     ) -> Result<(), WriteError> {
-        match self.attempts.unavailable(&failure, retry_time) || self.sent_before {
-            true => Ok(()),
-            false => Err(self.fail(failure)),
+        if !self.attempts.unavailable(&failure, retry_time) && !self.sent_before {
+            return Err(self.fail(failure));
         }
+        self.obstacle = Some(failure);
+        Ok(())
     }
 
     fn call_failed(&mut self, peer: &PeerAddress, error: CallError) -> Result<(), WriteError> {

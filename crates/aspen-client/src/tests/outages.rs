@@ -91,6 +91,14 @@ async fn a_full_disk_is_reported_soon() {
     assert_eq!(cluster.script.lock().puts[&key("k")], 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_short_timeout_does_not_hide_a_full_disk() {
+    let full = WriteFailure::DiskFull("96 %".to_owned());
+    let options = ClientOptions { request_timeout_ms: 500, ..ClientOptions::default() };
+    let (client, _cluster) = refused(options, WriteError::not_applied(full.clone())).await;
+    assert_eq!(client.set(key("k"), value("v")).await.unwrap_err().failure, full);
+}
+
 /// The clock is the test's own: it moves only when every task waits.
 #[track_caller]
 fn assert_waited(began: runtime::Instant, retry_time: Duration) {
