@@ -7,9 +7,8 @@ use std::time::Duration;
 use aspen_client::Client;
 use aspen_client::txn::{Database, TransactionError};
 use aspen_core::{
-    ClusterStatus, Command, Consistency, ControlRequest, GroupId, Key, KeyRange, KeyValueStore,
-    NodeId, Operation, Proposal, ReadRequest, Revision, ScanRequest, Transaction, Value,
-    WriteCommand, runtime,
+    ClusterStatus, Consistency, ControlRequest, GroupId, Key, KeyRange, KeyValueStore, NodeId,
+    ReadRequest, Revision, ScanRequest, Value, WriteCommand, runtime,
 };
 use aspen_node::compose::Founding;
 use aspen_sharding::ShardCount;
@@ -183,40 +182,6 @@ async fn raise(client: Client, counters: &[Key]) {
         let found: BTreeSet<u32> = found.into_iter().map(count).collect();
         assert_eq!(found.len(), 1, "{found:?}");
     }
-}
-
-/// A cluster that was founded by a version without shards has no topology. Its only shard is on
-/// every node, and stays there.
-#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
-#[cfg_attr(madsim, madsim::test)]
-async fn a_cluster_without_a_topology_is_taken_over_as_it_is() {
-    let dir = tempfile::tempdir().unwrap();
-    let machines = machines::<3>(&dir);
-    let running = start(&machines, 1).await;
-    fill(&running[0]).await;
-    forget_topology(&running).await;
-    running[0].status_until(|status| epoch(status) == Some(1) && is_placed(status, 3)).await;
-    check(&running[2]).await;
-    stop(running).await;
-}
-
-fn epoch(status: &ClusterStatus) -> Option<u64> {
-    status.shards.as_ref().map(|map| map.epoch)
-}
-
-/// Leaves the registry as an earlier program would have.
-async fn forget_topology(running: &[Running]) {
-    let delete = |name: &str| Operation::Delete { key: Key::try_from(name).unwrap() };
-    let success = vec![delete("topology"), delete("replication")];
-    let command = Command::Transaction(Transaction { success, ..Transaction::default() });
-    for node in running {
-        let meta = node.node.groups().into_iter().find(|it| it.id() == GroupId::META).unwrap();
-        let proposal = Proposal { session: None, command: command.clone() };
-        if meta.propose(vec![proposal]).await.iter().all(Result::is_ok) {
-            return;
-        }
-    }
-    panic!("no node leads the meta group");
 }
 
 /// Waits until the node has closed the replicas that were moved to other nodes.

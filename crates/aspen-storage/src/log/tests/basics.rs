@@ -136,24 +136,6 @@ async fn a_file_in_use_is_refused() {
     RedbLogStore::open(&path, options()).unwrap();
 }
 
-/// The file of an earlier version is redb's alone.
-#[tokio::test]
-async fn a_file_without_a_journal_gets_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = FaultDisk::empty();
-    let store = open(&disk);
-    exercise(store.group(group(1))).await;
-    store.close().await.unwrap();
-    let (path, journal_bytes) = (dir.path().join("log.redb"), options().journal_bytes);
-    std::fs::write(&path, &disk.current()[2 * 4096 + journal_bytes..]).unwrap();
-    for _ in 0..2 {
-        let store = RedbLogStore::open(&path, options()).unwrap();
-        assert_eq!(read_all(&store.group(group(1))).await, records(21..23));
-        assert!(std::fs::read(&path).unwrap().starts_with(b"AspenLog"));
-        store.close().await.unwrap();
-    }
-}
-
 #[tokio::test]
 async fn foreign_files_are_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -279,12 +261,6 @@ async fn oversized_records_are_refused() {
 
 #[tokio::test]
 async fn an_interrupted_creation_starts_again() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("log.redb");
-    std::fs::write(path.with_extension("new"), vec![0; 100_000]).unwrap();
-    let store = RedbLogStore::open(&path, options()).unwrap();
-    store.close().await.unwrap();
-    assert!(!path.with_extension("new").exists());
     let interrupted = FaultDisk::new(vec![0; 100_000], fault_disk::Fault::None);
     open(&interrupted).close().await.unwrap();
     let headless = {

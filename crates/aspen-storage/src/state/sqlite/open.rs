@@ -56,19 +56,7 @@ pub(super) fn open(
     files.create()?;
     let lock = files.lock(LOCK_TRIES)?;
     files.check_damage()?;
-    let (generation, database_lock, writer) = loop {
-        let generation = existing_or_new(&files, group)?;
-        files.clean(generation)?;
-        files.ensure_synced(generation)?;
-        let database_lock = DatabaseLock::acquire(&files.database(generation))?;
-        let (writer, format) = open_database(&files.database(generation), group, &options)?;
-        if format == STATE_FORMAT {
-            break (generation, database_lock, writer);
-        }
-        drop(writer);
-        require_room_for_rewrite(dir)?;
-        rewrite(&files, generation, group, format)?;
-    };
+    let (generation, database_lock, writer) = open_newest(&files, dir, group, &options)?;
     let (snapshot, path) = (files.newest_snapshot()?, files.database(generation));
     let registers = Registers::load(&writer).map_err(|error| explain(&path, error))?;
     stuck_checkpoint::finish(&writer, &path, database_lock.file(), || files.free_bytes())?;
@@ -120,6 +108,28 @@ pub(super) fn open(
     core.join_account(&Arc::default());
     core.sample_space();
     start(core, writer)
+}
+
+/// Opens the newest generation, after rewriting it if it has an older format.
+fn open_newest(
+    files: &Files,
+    dir: &Path,
+    group: GroupId,
+    options: &StateOptions,
+) -> Result<(u64, DatabaseLock, Connection), StateError> {
+    loop {
+        let generation = existing_or_new(files, group)?;
+        files.clean(generation)?;
+        files.ensure_synced(generation)?;
+        let lock = DatabaseLock::acquire(&files.database(generation))?;
+        let (writer, format) = open_database(&files.database(generation), group, options)?;
+        if format == STATE_FORMAT {
+            return Ok((generation, lock, writer));
+        }
+        drop(writer);
+        require_room_for_rewrite(dir)?;
+        rewrite(files, generation, group, format)?;
+    }
 }
 
 fn existing_or_new(files: &Files, group: GroupId) -> Result<u64, StateError> {

@@ -1,4 +1,4 @@
-//! When a memtable is due for a flush.
+//! The fill of a memtable, by which it becomes due for a flush.
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use super::layers::{Chain, Memtable};
 use crate::state::Version;
 
 /// How many keys of the memtable one step of a scan copies at most.
-const CHUNK_KEYS_MAX: usize = 1024;
+const MEMTABLE_CHUNK_KEYS_MAX: usize = 1024;
 
 /// A chunk of the memtable, copied for one step of a scan.
 pub(crate) struct Chunk {
@@ -50,7 +50,7 @@ impl Memtable {
         at: Revision,
         keys_max: usize,
     ) -> Chunk {
-        let keys_max = keys_max.clamp(1, CHUNK_KEYS_MAX);
+        let keys_max = keys_max.clamp(1, MEMTABLE_CHUNK_KEYS_MAX);
         let mut entries = Vec::new();
         let last = match order {
             ScanOrder::Forward => take(self.recent(range, at), keys_max, &mut entries),

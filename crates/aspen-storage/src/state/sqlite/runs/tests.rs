@@ -266,13 +266,20 @@ fn a_merge_that_does_not_fit_proceeds_in_parts() {
 
 #[test]
 fn deletes_return_their_space_however_many_runs_a_full_disk_has_collected() {
-    let (mut store, room_bytes) = (Store::new(), 40_000);
+    let (mut store, room_bytes) = (Store::new(), 80_000);
     let batch = |batch: u32| (0..60).map(move |number| numbered(number * 100 + batch));
     store.commit([0, 10_000].map(numbered), false);
-    (1..100).for_each(|number| store.commit(batch(number), false));
+    // History keeps the base, so the segment cannot be merged in parts yet.
+    store.commit([numbered(0)], true);
+    for number in 1..100 {
+        store.commit(batch(number), false);
+        store.maintain_within(Urgency::Due, room_bytes);
+    }
+    assert!(
+        store.count("SELECT max(n) FROM (SELECT count(*) AS n FROM run GROUP BY segment)") < 20
+    );
     let before = store.stored_bytes();
     store.commit((1..100).step_by(2).flat_map(batch).map(|(key, _)| (key, None)), false);
-    store.commit([numbered(1)], false);
     store.expired = store.sequence;
     store.maintain_within(Urgency::Idle, room_bytes);
     assert!(store.stored_bytes() < before * 3 / 5, "{} of {before}", store.stored_bytes());

@@ -81,7 +81,7 @@ async fn the_caches_follow_new_limits() {
     let puts = (0..10_000).map(|number| put(number, &"v".repeat(500))).collect();
     machine.apply(vec![entry(1, vec![transaction(puts)])]).await.unwrap();
     machine.flush().await.unwrap();
-    for first in (0..9_900).step_by(100) {
+    for first in (0..10_000).step_by(100) {
         let range = KeyRange::half_open(key(first).into_bytes(), key(first + 100).into_bytes());
         machine.scan(ScanRequest::new(range), None).await.unwrap();
     }
