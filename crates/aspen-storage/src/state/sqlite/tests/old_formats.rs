@@ -16,16 +16,16 @@ use crate::state::sqlite::files::Files;
 use crate::state::{SqliteStateMachine, StateError, StateFormat, StateMachine, check_dir};
 
 const KEYS_IN_A_TABLE: &str = "
-    DROP TABLE block; DROP TABLE run; DROP TABLE kept_run; DROP TABLE manifest;
+    COMMIT; DROP TABLE block; DROP TABLE run; DROP TABLE kept_run; DROP TABLE manifest;
     CREATE TABLE current (
         key BLOB PRIMARY KEY, mod_revision INTEGER NOT NULL, create_revision INTEGER NOT NULL,
-        version INTEGER NOT NULL, lease INTEGER, large INTEGER, value BLOB) WITHOUT ROWID;
-    COMMIT";
+        version INTEGER NOT NULL, lease INTEGER, large INTEGER, value BLOB) WITHOUT ROWID";
 
 /// Replaces a closed state by the file that an earlier release would have written.
 pub(super) fn downgrade(dir: &Path, format: u32) {
     let (files, old) = (Files::new(dir), dir.join("old"));
     let target = vfs::connect(&old, OpenFlags::default()).unwrap();
+    target.pragma_update(None, "page_size", 4096).unwrap();
     if format == 6 {
         vfs::enable_checksums(&target).unwrap();
     }

@@ -71,10 +71,11 @@ async fn small_memtables_get_short_checkpoints() {
     let options = StateOptions { head_bytes_max: HEAD_BYTES_MIN, ..options() };
     let machine = open_with(dir.path(), options);
     // Each entry fills a memtable, and writes a few pages.
-    let keys = HEAD_BYTES_MIN as u32 / 200;
+    let value = "v".repeat(HEAD_BYTES_MIN / 2);
     for index in 1..30 {
-        let puts = (0..keys).map(|number| put(number, "v")).collect();
-        machine.apply(vec![entry(index, vec![transaction(puts)])]).await.unwrap();
+        let puts = [&value, &value, "v"].map(|value| transaction(vec![put(0, value)]));
+        let proposals = [&puts[..], &[compact(Revision::new(3 * index))]].concat();
+        machine.apply(vec![entry(index, proposals)]).await.unwrap();
         machine.flush().await.unwrap();
     }
     let pages = wal_bytes(&machine) as usize / FRAME_BYTES;
