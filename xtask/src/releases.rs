@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The commits of the releases whose programs the tests run, oldest first.
-const RELEASES: &[&str] = &["5435214", "a200506", "68f65a33", "149acfec"];
+const RELEASES: &[&str] = &["68f65a33", "149acfec"];
 
 pub(crate) const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 

@@ -234,18 +234,8 @@ async fn process_a_large_transaction_commits_beside_puts_on_four_shards() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_contended_counter_stays_exact_through_a_rolling_upgrade() {
-    counter_stays_exact_in_an_upgrade_from(LAST_RELEASE).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn process_a_contended_counter_stays_exact_with_leaders_that_grant_no_turns() {
-    counter_stays_exact_in_an_upgrade_from("da86474a").await;
-}
-
-/// Leaders before 0.1.3 grant no turns, so there are only as many tasks as backoff can handle.
-async fn counter_stays_exact_in_an_upgrade_from(commit: &str) {
     let directory = tempfile::tempdir().unwrap();
-    let Some(program) = released(commit, directory.path()) else { return };
+    let Some(program) = released(LAST_RELEASE, directory.path()) else { return };
     let mut cluster = ProcessCluster::of_program(program);
     cluster.launch(3).await;
     let (clients, progress) = (Clients::connect(&cluster).await, Progress::default());

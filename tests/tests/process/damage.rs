@@ -21,7 +21,6 @@ use serde_json::{Value as Json, json};
 
 use crate::ports::free_address;
 use crate::shell::{aspen, eventually, output, read, scrape, with};
-use crate::upgrade::released;
 
 const KEYS: u64 = 300;
 const BALANCE: &str = "balance=1000";
@@ -366,44 +365,6 @@ async fn process_a_resize_does_not_copy_from_a_replica_that_differs() {
         eventually(|| run(&cluster, &format!("cluster transfer --to 1 --group {group}")));
     }
     run(&cluster, "shard resize 2").unwrap();
-    assert_balances(&client).await;
-    client.close().await;
-}
-
-/// Stops a node with all keys in its database file. A release sometimes leaves its WAL behind, and
-/// does not start if that is damaged.
-async fn stop_without_wal(cluster: &mut ProcessCluster, id: u64) {
-    for _ in 0..20 {
-        // A follower may lag. Once it has taken a snapshot, the keys are in its state files.
-        eventually(|| run(cluster, &format!("cluster transfer --to {id}")));
-        eventually(|| run(cluster, "cluster snapshot"));
-        cluster.terminate(id).await;
-        let files = files(&cluster.node_directory(id).join("shard-0"));
-        if !files.iter().any(|path| path.to_string_lossy().ends_with("-wal")) {
-            return;
-        }
-        cluster.restart(id);
-    }
-    panic!("node {id} always leaves its WAL");
-}
-
-/// The files of a release have no checksums, so only the comparison can find the flipped bit.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn process_a_released_cluster_repairs_a_replica_that_differs_and_gains_checksums() {
-    let directory = tempfile::tempdir().unwrap();
-    let Some(program) = released("a200506", directory.path()) else { return };
-    let mut cluster = ProcessCluster::of_program(program);
-    cluster.launch(3).await;
-    let client = fill(&cluster).await;
-    stop_without_wal(&mut cluster, 3).await;
-    flip(&cluster, 3, "shard-0", BALANCE);
-    cluster.restart(3);
-    cluster.wait_converged().await;
-    cluster.upgrade_all();
-    // The comparison that follows the rewrite comes within a minute. This one spares the wait.
-    eventually(|| run(&cluster, "cluster verify"));
-    wait_until_sound(&cluster);
-    eventually(|| run(&cluster, "cluster transfer --to 3"));
     assert_balances(&client).await;
     client.close().await;
 }

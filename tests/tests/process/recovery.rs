@@ -198,11 +198,11 @@ async fn process_a_recovered_follower_has_every_write_up_to_its_last() {
     client.close().await;
 }
 
-/// The directory of a node of the last release is recovered by this version.
+/// The directory of a node with an older state format is recovered by this version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_node_of_a_released_cluster_is_recovered() {
     let directory = tempfile::tempdir().unwrap();
-    let Some(program) = released("5435214", directory.path()) else { return };
+    let Some(program) = released("68f65a33", directory.path()) else { return };
     let mut old = ProcessCluster::of_program(program);
     old.launch(3).await;
     let writers = Writers::start(&old).await;
