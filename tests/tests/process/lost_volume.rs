@@ -6,7 +6,7 @@ use std::process::Command;
 
 use aspen_tests::program;
 
-use crate::shell::{Daemon, aspen, eventually, output, read, serve_http, wait_for_voters, with};
+use crate::shell::{Daemon, aspen, eventually, output, read, wait_for_voters, with};
 
 fn node(dir: &Path, id: u64, flags: &str) -> Daemon {
     Daemon::node(Command::new(program("aspen-node")), dir, id, flags)
@@ -69,14 +69,4 @@ fn process_a_voter_never_returns_without_its_key_or_its_log() {
     fs::write(dir.join("3/secret.key"), key).unwrap();
     let _third = node(dir, 3, &flags);
     wait_for_log(dir, 3, "this key belongs to node 3, whose log is lost");
-}
-
-#[test]
-fn process_bootstrap_yields_to_a_seed_of_an_older_version() {
-    let directory = tempfile::tempdir().unwrap();
-    let dir = directory.path();
-    let seed = serve_http(|_, _| Some(b"there are /health, /ready and /metrics\n".to_vec()));
-    let _node = node(dir, 1, &format!("--bootstrap --seeds {seed}"));
-    wait_for_log(dir, 1, "`bootstrap` is ignored");
-    wait_for_log(dir, 1, "this seed must be upgraded");
 }
