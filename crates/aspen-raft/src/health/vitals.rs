@@ -174,7 +174,7 @@ impl Vitals {
         let began = running.and_then(|queue| queue.began.values().next().copied()).unwrap_or(now);
         let streak = timings.slow_applies.get(&group).filter(|streak| streak.reaches(began))?;
         let took = streak.took.max(now - began);
-        (now >= streak.since + age && took >= streak.first_took + SLOW).then_some(took)
+        (now >= streak.since + age && took >= streak.first_took + SLOW / 2).then_some(took)
     }
 
     fn disk_slowness(&self) -> Option<Duration> {
@@ -337,6 +337,15 @@ mod tests {
             assert_eq!(vitals.apply_slowness(GroupId::META, age), None);
             running.complete();
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn applies_that_get_slower_by_little_are_noticed_within_the_stall_time() {
+        let (vitals, group) = (Vitals::new(&RaftOptions::default()), GroupId::ETCD);
+        for took_ms in [465, 660] {
+            vitals.time(Io::Apply, group, runtime::sleep(Duration::from_millis(took_ms))).await;
+        }
+        assert!(vitals.apply_slowness(group, Duration::from_secs(1)).is_some());
     }
 
     #[tokio::test(start_paused = true)]
