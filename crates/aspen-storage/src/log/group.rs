@@ -40,14 +40,9 @@ impl RedbGroupLog {
 
     /// Tells damage from a race. Entries may be truncated or purged after they were looked up in
     /// the view and before their rows are read; only a row that the view still names is missing.
-    fn explain(&self, error: LogError, slots: &[(u64, Slot)]) -> LogError {
+    fn has_raced(&self, slots: &[(u64, Slot)]) -> bool {
         let view = self.group.view.lock();
-        let named =
-            |&(index, slot): &(u64, Slot)| view.slots.from(index).next() == Some((index, slot));
-        if slots.iter().all(named) {
-            return error;
-        }
-        LogError::Misuse("the range was purged or truncated while it was read".to_owned())
+        !slots.iter().all(|&(index, slot)| view.slots.from(index).next() == Some((index, slot)))
     }
 }
 
@@ -72,18 +67,23 @@ impl GroupLog for RedbGroupLog {
     }
 
     async fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<LogRecord>, LogError> {
-        let slots = self.group.view.lock().slots_of(&range, bytes_max)?;
-        if slots.is_empty() {
-            return Ok(Vec::new());
+        loop {
+            let slots = self.group.view.lock().slots_of(&range, bytes_max)?;
+            if slots.is_empty() {
+                return Ok(Vec::new());
+            }
+            let (core, group) = (Arc::clone(&self.core), self.group.id);
+            let (slots, read) = runtime::spawn_blocking(move || {
+                let read = core.read(group, &slots);
+                (slots, read)
+            })
+            .await
+            .map_err(|error| LogError::Corrupt(format!("reading the file failed: {error}")))?;
+            // An error would stop the replica, so a read that a truncation has overtaken follows it.
+            if read.is_ok() || !self.has_raced(&slots) {
+                return read;
+            }
         }
-        let (core, group) = (Arc::clone(&self.core), self.group.id);
-        let (slots, read) = runtime::spawn_blocking(move || {
-            let read = core.read(group, &slots);
-            (slots, read)
-        })
-        .await
-        .map_err(|error| LogError::Corrupt(format!("reading the file failed: {error}")))?;
-        read.map_err(|error| self.explain(error, &slots))
     }
 
     async fn truncate(&self, from: LogIndex) -> Result<(), LogError> {

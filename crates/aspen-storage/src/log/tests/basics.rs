@@ -136,6 +136,29 @@ async fn a_file_in_use_is_refused() {
     RedbLogStore::open(&path, options()).unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_that_races_with_a_truncation_succeeds() {
+    let store = open(&FaultDisk::empty());
+    let log = store.group(group(1));
+    let rewrite = async {
+        for _ in 0..100 {
+            log.append(records(0..200)).await.unwrap();
+            log.truncate(LogIndex::new(0)).await.unwrap();
+        }
+    };
+    let read = || async {
+        loop {
+            let found = log.read(0..200, 1 << 20).await.unwrap();
+            assert_eq!(found, records(0..found.len() as u64));
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        () = rewrite => {}
+        _ = async { tokio::join!(read(), read(), read(), read()) } => {}
+    }
+}
+
 #[tokio::test]
 async fn foreign_files_are_refused() {
     let dir = tempfile::tempdir().unwrap();
