@@ -79,7 +79,7 @@ impl GroupLog for RedbGroupLog {
             })
             .await
             .map_err(|error| LogError::Corrupt(format!("reading the file failed: {error}")))?;
-            // An error would stop the replica, so a read that a truncation has overtaken follows it.
+            // An error would stop the replica, so a read that lost a race is repeated.
             if read.is_ok() || !self.has_raced(&slots) {
                 return read;
             }
