@@ -123,6 +123,14 @@ impl Plan {
         Ok(())
     }
 
+    /// Takes truncated entries out of the views. It must precede the removal of their rows, because
+    /// a reader reports damage if a view names a row that is gone.
+    pub(super) fn hide_truncated(&self) {
+        for change in self.changes.values().filter(|change| change.cut != u64::MAX) {
+            change.group.view.lock().slots.truncate(change.cut);
+        }
+    }
+
     /// Shows readers what has become durable. Rows of entries that were purged meanwhile go to
     /// `orphan`.
     pub(super) fn publish(&mut self, mut orphan: impl FnMut(u64)) {
@@ -132,7 +140,6 @@ impl Plan {
                 view.forget(&mut orphan);
                 continue;
             }
-            view.slots.truncate(change.cut);
             let purged = view.purged_upto();
             for (index, slot) in change.appended {
                 debug_assert!(view.slots.is_empty() || view.slots.end() == index, "a gap");
@@ -248,6 +255,8 @@ mod tests {
         plan.add(&group, Write::Vote(Bytes::from_static(b"v")), &mut sequence).unwrap();
         assert_eq!((sequence, group.view.lock().state().last), (8, None));
         assert_eq!(group.view.lock().vote, None);
+        plan.hide_truncated();
+        assert_eq!(ends(&group), (0, 2));
         plan.publish(|_| ());
         assert_eq!(ends(&group), (0, 3));
         assert_eq!(group.view.lock().vote, Some(Bytes::from_static(b"v")));
@@ -266,6 +275,8 @@ mod tests {
         assert_eq!(plan.inserts.keys().copied().collect::<Vec<_>>(), [6]);
         assert_eq!(plan.removes, BTreeSet::from([2, 3]));
         assert!(plan.add(&group, records(2..3), &mut sequence).is_err(), "the position is taken");
+        plan.hide_truncated();
+        assert_eq!(ends(&group), (0, 2));
         plan.publish(|_| ());
         assert_eq!(ends(&group), (0, 3));
     }

@@ -148,6 +148,7 @@ impl Writer {
         let (started, entries) = (runtime::now(), plan.inserts.len());
         let needs_checkpoint =
             needs_checkpoint || runtime::buggify("log-settle-early") || !self.journal(plan)?;
+        plan.hide_truncated();
         self.core.pending.write().add(plan);
         if needs_checkpoint {
             // However slow the disk is, removal must outpace the appends.
