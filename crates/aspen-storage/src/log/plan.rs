@@ -255,8 +255,6 @@ mod tests {
         plan.add(&group, Write::Vote(Bytes::from_static(b"v")), &mut sequence).unwrap();
         assert_eq!((sequence, group.view.lock().state().last), (8, None));
         assert_eq!(group.view.lock().vote, None);
-        plan.hide_truncated();
-        assert_eq!(ends(&group), (0, 2));
         plan.publish(|_| ());
         assert_eq!(ends(&group), (0, 3));
         assert_eq!(group.view.lock().vote, Some(Bytes::from_static(b"v")));
