@@ -134,7 +134,7 @@ impl LeaseKeeper {
     pub(crate) fn end(&self) {
         *self.term.lock() = None;
         self.key_due_ns.store(UNKNOWN, Ordering::Release);
-        self.replica.state.lease_feed().ignore();
+        self.replica.state.leases().lease_feed().ignore();
         self.moved.send_replace(());
     }
 
@@ -160,16 +160,25 @@ impl LeaseKeeper {
 
     /// Returns the current instant if this replica leads and a key may be due.
     pub(crate) fn any_key_due(&self) -> Option<BootInstant> {
+        self.now_if_due().filter(|_| self.replica.is_leader())
+    }
+
+    /// Returns whether a key is due, or this replica does not know the deadlines.
+    pub(super) fn may_have_due_keys(&self) -> bool {
+        self.now_if_due().is_some()
+    }
+
+    fn now_if_due(&self) -> Option<BootInstant> {
         let due_ns = Some(self.key_due_ns.load(Ordering::Acquire)).filter(|it| *it != NEVER)?;
         let (due, now) = (self.created + Duration::from_nanos(due_ns), BootInstant::now());
-        (due <= now && self.replica.is_leader()).then_some(now)
+        (due <= now).then_some(now)
     }
 
     /// Takes in which leases were granted or have ended since the last call. Everything that was
     /// acknowledged before this call is included.
     pub(crate) async fn update(&self) -> Result<(), StateError> {
         let _in_order = self.updating.lock().await;
-        match self.replica.state.lease_feed().take() {
+        match self.replica.state.leases().lease_feed().take() {
             LeaseNews::Everything => self.term.lock().iter_mut().for_each(|it| it.stale = true),
             LeaseNews::Changes(changes) if changes.is_empty() => {}
             LeaseNews::Changes(changes) => {
@@ -182,7 +191,7 @@ impl LeaseKeeper {
             }
         }
         if self.term.lock().as_ref().is_some_and(|term| term.stale) {
-            let leases = self.replica.timed_read(self.replica.state.leases()).await?;
+            let leases = self.replica.timed_read(self.replica.state.leases().all()).await?;
             self.with_keys(|keys| keys.load(&as_changes(&leases), BootInstant::now()));
             let now = self.now();
             if let Some(term) = self.term.lock().as_mut() {
@@ -365,7 +374,7 @@ impl LeaseKeeper {
         lease: LeaseId,
         keys_max: usize,
     ) -> Result<Option<LeasedKeys>, StateError> {
-        self.replica.timed_read(self.replica.state.leased(lease, keys_max)).await
+        self.replica.timed_read(self.replica.state.leases().leased(lease, keys_max)).await
     }
 
     async fn status(

@@ -105,8 +105,8 @@ async fn serve(keeper: &LeaseKeeper, leader: LeaderId) {
 async fn begin(keeper: &LeaseKeeper, leader: LeaderId) -> Result<(), ReadError> {
     let replica = &keeper.replica;
     confirm(replica).await?;
-    replica.state.lease_feed().listen();
-    let leases = replica.timed_read(replica.state.leases()).await?;
+    replica.state.leases().lease_feed().listen();
+    let leases = replica.timed_read(replica.state.leases().all()).await?;
     let has_keys = leases.iter().any(|(lease, _)| key_ttls::is_of_key(*lease));
     let time = if has_keys { Some(ttl_clock::ask_time(keeper).await?) } else { None };
     keeper.begin(leader, leases, time);
@@ -278,12 +278,13 @@ pub(crate) async fn blocking_transactions(keeper: &LeaseKeeper) -> BTreeSet<Tran
     let shared = keeper.with_deadlines(|it| it.ending()).unwrap_or_default();
     let private = keeper.with_keys(|keys| keys.due(BootInstant::now(), EXPIRE_LEASES_MAX));
     for lease in shared.into_iter().chain(private.into_iter().flatten().map(|due| due.lease)) {
-        if keys_left == 0 || state.prepared_transactions() == 0 {
+        if keys_left == 0 || state.locks().prepared_transactions() == 0 {
             break;
         }
-        let Ok(Some(leased)) = state.leased(lease, keys_left).await else { continue };
+        let Ok(Some(leased)) = state.leases().leased(lease, keys_left).await else { continue };
         keys_left = keys_left.saturating_sub(leased.keys.len());
-        let lock_on = |key| state.lock_on(&mut std::iter::once(Access::write(key)), u64::MAX);
+        let lock_on =
+            |key| state.locks().lock_on(&mut std::iter::once(Access::write(key)), u64::MAX);
         blocking.extend(leased.keys.iter().filter_map(lock_on).map(|held| held.holder));
     }
     blocking

@@ -57,7 +57,7 @@ async fn wait(keeper: &LeaseKeeper, left: Option<Duration>) {
     };
     tokio::select! {
         biased;
-        () = keeper.replica.state.lease_feed().fed() => {}
+        () = keeper.replica.state.leases().lease_feed().fed() => {}
         () = keeper.key_due.notified() => {}
         () = timer => {}
     }

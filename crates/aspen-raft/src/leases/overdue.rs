@@ -12,36 +12,42 @@ use super::clock::{LeaseKeeper, stopped};
 use super::key_expiry;
 use crate::metrics::is_sole_voter;
 
-/// How long a key may await its deletion before all requests wait for it. Without it, they would
-/// always wait in a shard whose keys expire all the time. Reads of the key itself get no grace.
-const GRACE: Duration = Duration::from_millis(500);
+/// How long a key may await its deletion before gets of other keys wait for it. Without it, they
+/// would always wait in a shard whose keys expire all the time.
+pub(crate) const GET_GRACE: Duration = Duration::from_millis(10);
 
 /// How long a request waits before it is refused. Its client then retries.
 pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Waits until the keys are deleted that were due before this term, or for longer than [`GRACE`].
+/// Waits until the keys are deleted that were due before this term, or for longer than `grace`.
 /// Returns at once if this replica does not lead, or cannot delete keys.
-pub(crate) async fn catch_up(keeper: &LeaseKeeper) -> Result<(), ReadError> {
+pub(crate) async fn catch_up(keeper: &LeaseKeeper, grace: Duration) -> Result<(), ReadError> {
     match keeper.any_key_due() {
-        Some(now) if !is_caught_up(keeper, now) => Box::pin(wait(keeper, now, GRACE)).await,
+        Some(now) if !is_caught_up(keeper, now, grace) => {
+            Box::pin(catch_up_to(keeper, now, grace)).await
+        }
         _ => Ok(()),
     }
 }
 
 /// Returns whether [`catch_up`] would not wait at `now`.
-pub(crate) fn is_caught_up(keeper: &LeaseKeeper, now: BootInstant) -> bool {
-    keeper.with_keys(|keys| keys.is_behind(now, GRACE)) == Some(false)
+pub(crate) fn is_caught_up(keeper: &LeaseKeeper, now: BootInstant, grace: Duration) -> bool {
+    keeper.with_keys(|keys| keys.is_behind(now, grace)) == Some(false)
 }
 
-/// Like [`catch_up`], for all keys that were due at `instant`.
+/// Returns whether stale reads must miss expired keys too. A single voter has no leader to lag
+/// behind, so only a full disk or a closed shard excuses it.
+pub(crate) fn binds_stale_reads(keeper: &LeaseKeeper) -> bool {
+    let replica = &keeper.replica;
+    keeper.may_have_due_keys()
+        && replica.state.leases().has_private()
+        && replica.vitals.space.has_room_for_expiry()
+        && replica.state.resize_number().is_none()
+        && replica.with_metrics(is_sole_voter)
+}
+
+/// Like [`catch_up`], for the keys that were due at `instant`. Fails if this replica does not lead.
 pub(crate) async fn catch_up_to(
-    keeper: &LeaseKeeper,
-    instant: BootInstant,
-) -> Result<(), ReadError> {
-    Box::pin(wait(keeper, instant, Duration::ZERO)).await
-}
-
-async fn wait(
     keeper: &LeaseKeeper,
     instant: BootInstant,
     grace: Duration,
@@ -70,12 +76,16 @@ async fn wait(
     runtime::timeout(patience, deleted).await.map_err(|_| late())?
 }
 
-/// Fails while a full disk keeps expired keys from being deleted. It is for requests whose keys are
-/// not [checked](check) one by one.
+/// Returns whether a full disk keeps expired keys from being deleted.
+pub(crate) fn is_stuck(keeper: &LeaseKeeper) -> bool {
+    !keeper.replica.vitals.space.has_room_for_expiry()
+        && keeper.any_key_due().is_some_and(|now| !is_caught_up(keeper, now, Duration::ZERO))
+}
+
+/// Fails while keys [are stuck](is_stuck). It is for requests whose keys are not [checked](check)
+/// one by one.
 pub(crate) fn require_none_stuck(keeper: &LeaseKeeper) -> Result<(), ReadError> {
-    let is_stuck = !keeper.replica.vitals.space.has_room_for_expiry()
-        && keeper.any_key_due().is_some_and(|now| !is_caught_up(keeper, now));
-    (!is_stuck).ok_or_else(|| {
+    (!is_stuck(keeper)).ok_or_else(|| {
         let group = keeper.replica.group;
         ReadError::Unavailable(format!(
             "keys of {group} have expired, but its disk is too full to delete them; free some \
@@ -114,7 +124,7 @@ pub(crate) async fn wait_until_deleted(keeper: &LeaseKeeper) {
     let (replica, now) = (&keeper.replica, BootInstant::now());
     while replica.leader().is_some()
         && replica.with_metrics(is_sole_voter)
-        && catch_up_to(keeper, now).await.is_err()
+        && catch_up_to(keeper, now, Duration::ZERO).await.is_err()
     {
         runtime::sleep(Duration::from_millis(2)).await;
     }

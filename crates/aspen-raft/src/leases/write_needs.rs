@@ -1,5 +1,7 @@
 //! The steps around a write that keep keys' TTLs exact.
 
+use std::time::Duration;
+
 use aspen_core::runtime::{self, BootInstant};
 use aspen_core::{Command, LoadStep, Operation, ReadError, Transaction, WriteError, WriteFailure};
 
@@ -52,11 +54,9 @@ impl WriteNeeds {
 
     pub(crate) async fn before(self, keeper: &LeaseKeeper) -> Result<(), WriteError> {
         if self.observes {
-            let check = |()| if self.reads { overdue::require_none_stuck(keeper) } else { Ok(()) };
-            overdue::catch_up(keeper).await.and_then(check).map_err(|error| match error {
+            overdue::catch_up(keeper, Duration::ZERO).await.map_err(|error| match error {
                 ReadError::NotLeader(hint) => WriteError::not_applied(hint),
-                ReadError::Unavailable(why) => unavailable(why),
-                other => unavailable(other.to_string()),
+                other => WriteError::not_applied(unavailable(other)),
             })?;
         }
         if self.sets_ttl && keeper.replica.is_leader() {
@@ -75,6 +75,20 @@ impl WriteNeeds {
     }
 }
 
-fn unavailable(why: String) -> WriteError {
-    WriteError::not_applied(WriteFailure::Unavailable(why))
+/// Refuses a command that would compare or return keys which a full disk keeps from being deleted.
+pub(crate) fn require_none_stuck(
+    keeper: &LeaseKeeper,
+    command: &Command,
+) -> Result<(), WriteFailure> {
+    if WriteNeeds::of([command]).reads {
+        overdue::require_none_stuck(keeper).map_err(unavailable)?;
+    }
+    Ok(())
+}
+
+fn unavailable(error: ReadError) -> WriteFailure {
+    WriteFailure::Unavailable(match error {
+        ReadError::Unavailable(why) => why,
+        other => other.to_string(),
+    })
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::memory::RequestMemory;
+use aspen_core::runtime::memory::RequestMemory;
 use aspen_core::{
     Access, Consistency, KEY_BYTES_MAX, Key, KeyValue, READ_BYTES_MAX, ReadError, ReadReply,
     Revision, VALUE_BYTES_MAX,
@@ -46,7 +46,7 @@ pub(super) fn revision_now(
     // A later lock does not matter to a single key: its value was current until that lock.
     let is_single = keys.len() == 1;
     let is_unlocked =
-        || replica.state.prepared_transactions() == 0 && !replica.prepare_gate.is_in_use();
+        || replica.state.locks().prepared_transactions() == 0 && !replica.prepare_gate.is_in_use();
     let revision = || (!is_single).then(|| replica.state.revision());
     let before = revision();
     if is_unlocked() && revision() == before {

@@ -32,7 +32,7 @@ pub(super) fn respects_locks(consistency: Consistency) -> bool {
 
 /// Returns the current revision if it is clean.
 pub(super) fn clean_now(replica: &Replica, accesses: &[Access]) -> Result<Revision, LockHeld> {
-    let clean = replica.state.clean_revision(accesses);
+    let clean = replica.state.locks().clean_revision(accesses);
     if clean.is_err() {
         replica.lock_contended.notify_one();
     } else if replica.prepare_gate.is_in_use() {
@@ -65,7 +65,8 @@ pub(super) async fn wait_until_clean(
     patience: Duration,
 ) -> Result<Revision, ReadError> {
     let (state, gate, began) = (&replica.state, &replica.prepare_gate, runtime::now());
-    let is_locked_by = |prepares| state.lock_on(&mut accesses.iter().cloned(), prepares).is_some();
+    let is_locked_by =
+        |prepares| state.locks().lock_on(&mut accesses.iter().cloned(), prepares).is_some();
     loop {
         let applied = replica.applied.end();
         let held = match clean_now(replica, accesses) {
@@ -73,7 +74,7 @@ pub(super) async fn wait_until_clean(
             Err(held) => held,
         };
         let is_overtaken = replica.is_leader()
-            && gate.blocked(accesses, state.prepares(), is_locked_by, runtime::now());
+            && gate.blocked(accesses, state.locks().prepares(), is_locked_by, runtime::now());
         let deadline = began + if is_overtaken { PATIENCE } else { patience };
         if !wait_for_entry(replica, applied, deadline).await {
             // An overtaken read has nothing to resolve, and every client retries this error.
@@ -92,10 +93,11 @@ pub(crate) async fn wait_for_earlier_locks(
     replica: &Replica,
     accesses: &[Access],
 ) -> Result<(), LockHeld> {
-    let (prepares, deadline) = (replica.state.prepares(), runtime::now() + PATIENCE);
+    let (prepares, deadline) = (replica.state.locks().prepares(), runtime::now() + PATIENCE);
     loop {
         let applied = replica.applied.end();
-        let Some(held) = replica.state.lock_on(&mut accesses.iter().cloned(), prepares) else {
+        let Some(held) = replica.state.locks().lock_on(&mut accesses.iter().cloned(), prepares)
+        else {
             return Ok(());
         };
         replica.lock_contended.notify_one();

@@ -16,7 +16,7 @@ pub(super) async fn list(
     request: PartsRequest,
 ) -> Result<PartsReply, ReadError> {
     let range = request.range.clone();
-    let mut reply = replica.timed_read(replica.state.parts(request)).await?;
+    let mut reply = replica.timed_read(replica.state.locks().parts(request)).await?;
     for state in &mut reply.states {
         if let PartState::Applied { revision, .. } = state
             && let Some(changed) = *revision

@@ -171,7 +171,7 @@ pub(crate) async fn answer_read_index(
 ) -> ReadIndexReply {
     let replica = &*leases.replica;
     // The follower checks for locks in its own state, and does not report which it meets.
-    if replica.state.prepared_transactions() > 0 {
+    if replica.state.locks().prepared_transactions() > 0 {
         replica.lock_contended.notify_one();
     }
     if let Some(problem) = replica.log_conflicts.with(from) {
@@ -180,8 +180,9 @@ pub(crate) async fn answer_read_index(
         ));
     }
     // Only the leader knows which keys have expired.
-    let deleted =
-        overdue::catch_up(leases).await.and_then(|()| overdue::require_none_stuck(leases));
+    let deleted = overdue::catch_up(leases, Duration::ZERO)
+        .await
+        .and_then(|()| overdue::require_none_stuck(leases));
     if let Err(ReadError::Unavailable(detail)) = deleted {
         return ReadIndexReply::NoQuorum(detail);
     }

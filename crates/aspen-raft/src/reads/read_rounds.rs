@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::memory::{Budget, Permit};
-use aspen_core::trace::{Stage, Timeline};
+use aspen_core::runtime::memory::{Budget, Permit};
+use aspen_core::runtime::trace::{Stage, Timeline};
 use aspen_core::{ReadError, runtime};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::{mpsc, oneshot};

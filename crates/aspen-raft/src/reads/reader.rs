@@ -6,10 +6,11 @@
 //! and then answers from its own state, so that reads scale with replicas.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use aspen_core::memory::RequestMemory;
 use aspen_core::runtime::BootInstant;
-use aspen_core::trace::{Stage, Timeline};
+use aspen_core::runtime::memory::RequestMemory;
+use aspen_core::runtime::trace::{Stage, Timeline};
 use aspen_core::{
     Access, Consistency, KeyRange, PartsReply, PartsRequest, Projection, ReadConflict, ReadError,
     ReadReply, ReadRequest, Rejection, Revision, SCAN_BYTES_MAX, ScanPage, ScanRequest, SqlError,
@@ -19,7 +20,7 @@ use aspen_sql::ShardedSql;
 
 use super::{parts, sole_member};
 use crate::leases::clock::LeaseKeeper;
-use crate::leases::overdue;
+use crate::leases::overdue::{self, GET_GRACE};
 use crate::reads::key_reads::{self, ReadResults, compacted_meanwhile, past};
 use crate::reads::lagging::{NEWEST_LAG_MAX, REVISION_LAG_MAX, unless_lagging};
 use crate::reads::lock_wait::{clean_range, respects_locks, wait_for_earlier_locks};
@@ -53,12 +54,16 @@ impl Reader {
             Consistency::Linearizable | Consistency::Lease => {
                 sole_member::is_current(replica).then_some(())?
             }
+            Consistency::Stale if !replica.is_leader() && self.checks_ttls(consistency) => {
+                return None;
+            }
             Consistency::Stale => replica.watch_interest.renew(),
             Consistency::AtRevision(_) => {}
         }
         request.validate().ok()?;
         let due = self.leases.any_key_due().filter(|_| self.checks_ttls(consistency));
-        due.is_none_or(|now| overdue::is_caught_up(&self.leases, now)).then_some(())?;
+        due.is_none_or(|now| overdue::is_caught_up(&self.leases, now, grace_of(request)))
+            .then_some(())?;
         let at = key_reads::revision_now(replica, &request.keys, consistency).ok()?;
         let reply = replica.state.read_in_memory(&request.keys, at)?;
         due.is_none_or(|now| overdue::is_live(&self.leases, &reply, now)).then_some(reply)
@@ -83,7 +88,7 @@ impl Reader {
             return results;
         }
         // After a failure, only the reads of expired keys fail.
-        let _ = overdue::catch_up_to(&self.leases, now).await;
+        let _ = overdue::catch_up_to(&self.leases, now, Duration::ZERO).await;
         let check = |(result, is_current): (Result<ReadReply, ReadError>, bool)| match result {
             Ok(reply) if is_current => overdue::check(&self.leases, &reply, now).map(|()| reply),
             other => other,
@@ -97,7 +102,8 @@ impl Reader {
         }
         let mut results = vec![None; requests.len()];
         let mut ready = Vec::with_capacity(requests.len());
-        let mut needed = NeededRounds::default();
+        let grace = requests.iter().map(grace_of).min().unwrap_or_default();
+        let mut needed = NeededRounds { grace, ..NeededRounds::default() };
         for (position, request) in requests.into_iter().enumerate() {
             if let Err(error) = request.validate() {
                 results[position] = Some(Err(error.into()));
@@ -145,7 +151,11 @@ impl Reader {
     /// Returns whether a read must not find expired keys. While they cannot be deleted, even a
     /// revision that was chosen after their expiry has them.
     fn checks_ttls(&self, consistency: Consistency) -> bool {
-        is_current(consistency) || self.refuse_stuck_keys(consistency).is_err()
+        match consistency {
+            Consistency::Linearizable | Consistency::Lease => true,
+            Consistency::Stale => overdue::binds_stale_reads(&self.leases),
+            Consistency::AtRevision(_) => overdue::is_stuck(&self.leases),
+        }
     }
 
     async fn scan_at(
@@ -181,7 +191,7 @@ impl Reader {
             return self.sql.run_on_shard(shard, state, request).await;
         }
         // Installing a snapshot resets the count of prepares.
-        let prepares = || (state.prepares(), state.unconfirmed_copy());
+        let prepares = || (state.locks().prepares(), state.integrity().unconfirmed_copy());
         let before = prepares();
         let clean = clean_range(&self.replica, &KeyRange::all()).await?;
         // The views are faster, but read the revision that is on disk by then.
@@ -198,24 +208,25 @@ impl Reader {
     /// Checks that nothing of what was read has changed, or is locked to be changed.
     pub(crate) async fn validate(&self, reads: Vec<ReadConflict>) -> Result<Validation, ReadError> {
         self.confirm(&self.linearizable).await?;
-        let prepares = self.replica.state.prepares();
-        let accesses: Vec<Access> = match self.replica.state.prepared_transactions() {
+        let prepares = self.replica.state.locks().prepares();
+        let accesses: Vec<Access> = match self.replica.state.locks().prepared_transactions() {
             0 => Vec::new(),
             _ => reads.iter().map(Access::of_conflict).collect(),
         };
         let (replica, state) = (&self.replica, &self.replica.state);
-        let first = state.lock_on(&mut accesses.iter().cloned(), prepares);
+        let first = state.locks().lock_on(&mut accesses.iter().cloned(), prepares);
         let remaining = wait_for_earlier_locks(replica, &accesses).await.err();
         // While slow transactions come and go, a retry would meet new locks, and never learn that
         // the keys have changed.
         if remaining.is_some() && remaining != first {
-            let without_locks = replica.timed_read(state.validate(reads.clone(), 0)).await?;
+            let without_locks =
+                replica.timed_read(state.locks().validate(reads.clone(), 0)).await?;
             if without_locks != Validation::Unchanged {
                 return Ok(without_locks);
             }
         }
         // Locks that were not released in time make this check fail.
-        Ok(replica.timed_read(state.validate(reads, prepares)).await?)
+        Ok(replica.timed_read(state.locks().validate(reads, prepares)).await?)
     }
 
     /// Like `validate`, but refuses locked keys without waiting.
@@ -229,7 +240,8 @@ impl Reader {
         self.confirm(&self.linearizable).await?;
         let prepares = if runtime::planted("validation-ignores-locks") { 0 } else { u64::MAX };
         let replica = &self.replica;
-        let validation = replica.timed_read(replica.state.validate(reads, prepares)).await?;
+        let validation =
+            replica.timed_read(replica.state.locks().validate(reads, prepares)).await?;
         if matches!(validation, Validation::Refused(Rejection::LockHeld(_))) {
             replica.lock_contended.notify_one();
         }
@@ -246,7 +258,7 @@ impl Reader {
     pub(crate) async fn read_revision(&self) -> Result<Revision, ReadError> {
         self.linearizable.confirm().await?;
         if self.replica.group.shard_id().is_some() {
-            overdue::catch_up(&self.leases).await?;
+            overdue::catch_up(&self.leases, Duration::ZERO).await?;
         }
         Ok(self.replica.state.revision())
     }
@@ -256,8 +268,12 @@ impl Reader {
         let mut outcomes = self.confirm_all(needed).await;
         let is_confirmed = (needed.linearizable && outcomes.linearizable.is_ok())
             || (needed.lease && outcomes.lease.is_ok());
-        if is_confirmed && let Err(error) = overdue::catch_up(&self.leases).await {
+        if is_confirmed && let Err(error) = overdue::catch_up(&self.leases, needed.grace).await {
             (outcomes.linearizable, outcomes.lease) = (Err(error.clone()), Err(error));
+        }
+        if needed.stale && overdue::binds_stale_reads(&self.leases) {
+            let deleted = overdue::catch_up_to(&self.leases, BootInstant::now(), needed.grace);
+            outcomes.stale = Box::pin(deleted).await;
         }
         outcomes
     }
@@ -271,7 +287,12 @@ impl Reader {
             || sole_member::is_current(&self.replica)
         {
             Timeline::enter_current(Stage::Read);
-            return RoundOutcomes { linearizable: Ok(()), lease: Ok(()), behind: None };
+            return RoundOutcomes {
+                linearizable: Ok(()),
+                lease: Ok(()),
+                stale: Ok(()),
+                behind: None,
+            };
         }
         let linearizable = match needed.linearizable {
             true => self.confirm(&self.linearizable).await,
@@ -288,7 +309,7 @@ impl Reader {
             linearizable.clone()
         };
         let behind = caught_up.err().map(|error| (self.replica.state.revision(), error));
-        RoundOutcomes { linearizable, lease, behind }
+        RoundOutcomes { linearizable, lease, stale: Ok(()), behind }
     }
 
     /// Waits for a revision that is not here yet, unless other replicas would have it far sooner.
@@ -333,9 +354,10 @@ impl Reader {
     }
 }
 
-/// Returns whether a read is of the current state, as opposed to a past one.
-fn is_current(consistency: Consistency) -> bool {
-    matches!(consistency, Consistency::Linearizable | Consistency::Lease)
+/// The keys that a get finds are checked one by one. A read of no keys asks for a revision at which
+/// to read any.
+fn grace_of(request: &ReadRequest) -> Duration {
+    if request.keys.is_empty() { Duration::ZERO } else { GET_GRACE }
 }
 
 /// The rounds that a set of read requests needs.
@@ -345,6 +367,8 @@ struct NeededRounds {
     lease: bool,
     stale: bool,
     future: bool,
+    /// See [`overdue::catch_up`].
+    grace: Duration,
 }
 
 impl NeededRounds {
@@ -362,6 +386,7 @@ impl NeededRounds {
 struct RoundOutcomes {
     linearizable: Result<(), ReadError>,
     lease: Result<(), ReadError>,
+    stale: Result<(), ReadError>,
     /// This replica's revision and the error, if it could not learn whether later ones exist.
     behind: Option<(Revision, ReadError)>,
 }
@@ -375,7 +400,7 @@ impl RoundOutcomes {
                 Some((reached, error)) if wanted > *reached => Err(error.clone()),
                 _ => Ok(()),
             },
-            Consistency::Stale => Ok(()),
+            Consistency::Stale => self.stale.clone(),
         }
     }
 }

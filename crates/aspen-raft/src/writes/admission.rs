@@ -1,12 +1,11 @@
 //! The checks of proposals before they wait for a log entry. Each is refused on its own.
 
 use aspen_core::{
-    Command, InvalidRequest, Proposal, TRANSACTION_BYTES_MAX, Transaction, WriteError,
-    WriteFailure, codec,
+    Command, InvalidRequest, Proposal, TRANSACTION_BYTES_MAX, WriteError, WriteFailure, codec,
 };
 
 use crate::leases::clock::LeaseKeeper;
-use crate::leases::ttl_clock;
+use crate::leases::{ttl_clock, write_needs};
 use crate::replica::Replica;
 use crate::writes::proposer::{Proposer, WriteResults};
 
@@ -17,11 +16,12 @@ pub(crate) fn check(replica: &Replica, command: &Command) -> Result<(), WriteFai
         let detail = "this needs a finished upgrade; see `aspen cluster upgrade status`";
         return Err(WriteFailure::Unavailable(detail.to_owned()));
     }
-    let encoded = codec::encoded_len(internal).map_err(|it| InvalidRequest::new(it.to_string()))?;
     // A transaction or a load has the same limit as without its wrapper.
-    let counted = match command.without_reserve() {
-        Command::Load(step) => step.len_bytes(),
-        other => other.transaction().map_or(encoded, Transaction::len_bytes),
+    let unwrapped = command.without_reserve();
+    let counted = match (unwrapped, unwrapped.transaction()) {
+        (Command::Load(step), _) => step.len_bytes(),
+        (_, Some(transaction)) => transaction.len_bytes(),
+        _ => codec::encoded_len(internal).map_err(|it| InvalidRequest::new(it.to_string()))?,
     };
     Ok(InvalidRequest::check_limit("TRANSACTION_BYTES_MAX", TRANSACTION_BYTES_MAX, counted)?)
 }
@@ -41,7 +41,9 @@ pub(crate) async fn propose(
     let mut refusals = Vec::with_capacity(proposals.len());
     proposals.retain(|proposal| {
         let clock = if needs_clock(proposal) { clock.clone() } else { Ok(()) };
-        let verdict = clock.and_then(|()| check(&keeper.replica, &proposal.command));
+        let verdict = clock
+            .and_then(|()| check(&keeper.replica, &proposal.command))
+            .and_then(|()| write_needs::require_none_stuck(keeper, &proposal.command));
         refusals.push_mut(verdict.err()).is_none()
     });
     let mut results = proposer.propose(proposals).await.into_iter();

@@ -6,8 +6,8 @@ use std::time::Duration;
 use aspen_core::expiry::KeyTtl;
 use aspen_core::{
     Command, Compare, Consistency, GroupId, KeyRange, LeaseId, NodeId, Operation, PeerHandler,
-    PeerRejection, PeerRequest, Proposal, Revision, ScanRequest, Transaction, Value, codec,
-    runtime,
+    PeerRejection, PeerRequest, Proposal, ReadError, Revision, ScanRequest, Transaction, Value,
+    codec, runtime,
 };
 use aspen_raft::{Group, LeaseHomes, RaftHost};
 use async_trait::async_trait;
@@ -107,8 +107,50 @@ async fn a_key_that_a_full_disk_keeps_is_not_served() {
         ] {
             assert!(refusal.contains("expired, but"), "{refusal}");
         }
+        let absent = vec![Compare::mod_revision(key("short"), Revision::ZERO)];
+        let delete = transaction(Vec::new(), vec![Operation::Delete { key: key("none") }]);
+        let results = group.propose(vec![transaction(absent, Vec::new()), delete]).await;
+        assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [false, true]);
         cluster.host(1).set_disk_room(u64::MAX);
         assert_eq!(keys(&group).await, ["long"]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_replica_serves_a_key_while_its_deletion_is_slow() {
+    runtime::replay(1, async {
+        let cluster = Cluster::new(3, patient()).await;
+        let _homes = enable(&cluster, true);
+        let leader = cluster.group(cluster.leader().await);
+        let follower = cluster.group(cluster.follower().await);
+        cluster.ids().iter().for_each(|id| cluster.set_sync_time(*id, SECOND / 10));
+        for group in [&leader, &follower, &leader, &follower] {
+            let put = runtime::now();
+            set(&leader, "short", KeyTtl::Whole(5_000)).await;
+            runtime::sleep_until(put + 5 * SECOND + SECOND / 20).await;
+            assert_eq!(keys(group).await, [""; 0]);
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_read_of_a_single_voter_misses_a_key_that_expired_during_a_stop() {
+    runtime::replay(1, async {
+        let mut cluster = Cluster::new(1, options()).await;
+        let _homes = enable(&cluster, true);
+        set(&cluster.group(1), "short", KeyTtl::Whole(5_000)).await;
+        cluster.stop(1).await;
+        runtime::sleep(20 * SECOND).await;
+        let group = cluster.start(1).await;
+        let found = loop {
+            match read(&group, "short", Consistency::Stale).await {
+                Err(ReadError::NotLeader(_)) => cluster.leader().await,
+                other => break other.unwrap().values,
+            };
+        };
+        assert_eq!(found, [None]);
     })
     .await;
 }
