@@ -27,8 +27,11 @@ pub struct DiskAccount {
     /// The value of `charged` at which no space is left.
     limit: AtomicI64,
     reserve: AtomicI64,
-    /// Held during a claim, so that no two get the same room.
     states: Mutex<Vec<Weak<StateCore>>>,
+    /// Held during a claim, so that no two get the same room.
+    claiming: Mutex<()>,
+    /// See [`super::apply::large_deletes`].
+    pub(super) large_deletes: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The space that work in progress may take.
@@ -69,8 +72,8 @@ pub(super) enum Purpose {
 
 impl Default for DiskAccount {
     fn default() -> Self {
-        let (charged, ended, reserve, states) = Default::default();
-        Self { charged, ended, limit: UNLIMITED.into(), reserve, states }
+        let (charged, ended, reserve, states, claiming, large_deletes) = Default::default();
+        Self { charged, ended, limit: UNLIMITED.into(), reserve, states, claiming, large_deletes }
     }
 }
 
@@ -121,6 +124,10 @@ impl DiskAccount {
         states.push(Arc::downgrade(core));
     }
 
+    pub(super) fn states(&self) -> Vec<Arc<StateCore>> {
+        self.states.lock().iter().filter_map(Weak::upgrade).collect()
+    }
+
     /// Charges as many of `bytes` as the purpose may take now. The caller must hold no lock of a
     /// state.
     pub(super) fn claim(
@@ -129,9 +136,9 @@ impl DiskAccount {
         bytes: RangeInclusive<u64>,
         free_bytes: impl FnOnce() -> u64,
     ) -> Option<DiskCharge> {
-        let states = self.states.lock();
+        let _alone = self.claiming.lock();
         let Measurement(ended) = self.begin();
-        let owed = states.iter().filter_map(Weak::upgrade).map(|state| state.owed_bytes()).sum();
+        let owed = self.states().iter().map(|state| state.owed_bytes()).sum();
         let room = signed(free_bytes()) - signed(owed) - (self.charged.load(SeqCst) - ended);
         let granted = self.share(purpose, room).max(0).cast_unsigned().min(*bytes.end());
         if bytes.contains(&granted) { self.try_charge(granted, i64::MIN) } else { None }

@@ -350,7 +350,7 @@ fn keep_warm(core: &StateCore, frozen: &FrozenLayer) {
     for batch in keys.chunks(WARM_BATCH_KEYS) {
         let mut memtable = core.memtable.write();
         for (key, chain) in batch {
-            let is_cold = only_hot && chain.older.is_empty() && memtable.warm.get(key).is_none();
+            let is_cold = only_hot && chain.older.is_empty() && !memtable.warm.contains_key(*key);
             memtable.absorb(key, &chain.newest, !is_load && !is_cold);
         }
         RwLockWriteGuard::unlock_fair(memtable);

@@ -65,11 +65,14 @@ impl StateCore {
         *self.space.account.lock() = account.clone();
     }
 
+    pub(crate) fn account(&self) -> Arc<DiskAccount> {
+        self.space.account.lock().clone()
+    }
+
     /// Returns a charge for as many of `bytes` as there is room for. Sample the space before
     /// dropping it, so that what was written counts as owed. Blocks on the file system.
     pub(super) fn claim(&self, purpose: Purpose, bytes: RangeInclusive<u64>) -> Option<DiskCharge> {
-        let account = self.space.account.lock().clone();
-        account.claim(purpose, bytes, || self.files.free_bytes())
+        self.account().claim(purpose, bytes, || self.files.free_bytes())
     }
 
     /// Blocks on the file system.

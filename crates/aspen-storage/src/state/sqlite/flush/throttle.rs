@@ -119,7 +119,7 @@ impl Throttle {
         (early >= 0.001).then(|| (Duration::from_secs_f64(early.min(1.0)).min(WAIT_STEP), cause))
     }
 
-    fn note_delay(&mut self, cause: Activity, began: Instant, now: Instant) {
+    pub(crate) fn note_delay(&mut self, cause: Activity, began: Instant, now: Instant) {
         let total = match cause {
             Activity::Flush => &mut self.delays.flush,
             Activity::Checkpoint => &mut self.delays.checkpoint,

@@ -13,7 +13,7 @@ use foldhash::fast::RandomState;
 
 use super::block::Block;
 use super::block_cache::BlockCache;
-use super::cache::VersionCache;
+use super::cache::{ByBytes, VersionCache};
 use super::deleted_ranges::DeletedRanges;
 use super::limits::MemoryLimits;
 use crate::state::sqlite::disk::keys::KeyRuns;
@@ -25,7 +25,7 @@ use crate::state::{
 
 /// The memory that a version takes beside its bytes: nodes, counters, allocations. Measured
 /// roughly; it keeps a flood of tiny keys within the limit.
-const VERSION_OVERHEAD_BYTES: usize = 200;
+pub(crate) const VERSION_OVERHEAD_BYTES: usize = 200;
 
 /// The memory that an attachment to a lease takes beside its key. Measured roughly.
 const LEASED_OVERHEAD_BYTES: usize = 150;
@@ -261,8 +261,8 @@ impl Memtable {
             active: Layer::default(),
             frozen: None,
             queued: None,
-            warm: VersionCache::new(limits.warm_bytes),
-            summaries: VersionCache::new(limits.summary_bytes),
+            warm: VersionCache::with_weighter(limits.warm_bytes as u64, ByBytes),
+            summaries: VersionCache::with_weighter(limits.summary_bytes as u64, ByBytes),
             blocks: BlockCache::default(),
             deleted: DeletedRanges::default(),
             shared_bytes_max: limits.shared_bytes,

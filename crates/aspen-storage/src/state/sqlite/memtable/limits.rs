@@ -2,6 +2,7 @@
 
 use parking_lot::RwLockWriteGuard;
 
+use super::cache;
 use crate::state::sqlite::SqliteStateMachine;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::disk::keys::KeyRuns;
@@ -97,8 +98,8 @@ impl SqliteStateMachine {
         limits.limit_runs(&memtable.keys);
         memtable.trim_blocks();
         let evicted = (
-            memtable.warm.resize(limits.warm_bytes),
-            memtable.summaries.resize(limits.summary_bytes),
+            cache::resize(&mut memtable.warm, limits.warm_bytes),
+            cache::resize(&mut memtable.summaries, limits.summary_bytes),
         );
         // Freeing a large cache takes a while, so it happens outside the lock.
         drop(memtable);

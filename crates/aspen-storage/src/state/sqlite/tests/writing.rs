@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aspen_core::{Revision, Value, runtime};
+use aspen_core::{KeyRange, Operation, Revision, Value, runtime};
 use rusqlite::Connection;
 
 use super::support::{GROUP, entry, key, open, open_with, options, position, put, transaction};
@@ -117,4 +117,16 @@ async fn the_write_ahead_log_shrinks_after_a_burst_and_is_not_part_of_the_size()
     };
     runtime::timeout(Duration::from_secs(60), shrunk).await.unwrap();
     assert!((1_000_000..1_200_000).contains(&machine.size().used_bytes), "{:?}", machine.size());
+}
+
+#[tokio::test]
+async fn a_range_delete_waits_until_no_memtable_of_the_node_is_overfull() {
+    let (dirs, account) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), Default::default());
+    let [full, other] = dirs.each_ref().map(|dir| open(dir.path()));
+    [&full, &other].iter().for_each(|it| it.files().join_account(&account));
+    let puts = (0..10_000).map(|number| put(number, "v")).collect();
+    full.apply(vec![entry(1, vec![transaction(puts)])]).await.unwrap();
+    let delete = Operation::DeleteRange { range: KeyRange::all() };
+    other.apply(vec![entry(1, vec![transaction(vec![delete])])]).await.unwrap();
+    assert_eq!(full.files().head_bytes(), 0);
 }
