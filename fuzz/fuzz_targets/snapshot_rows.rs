@@ -30,11 +30,11 @@ fn write(path: &Path, mut rows: &[u8]) -> Result<(), StateError> {
 fuzz_target!(|bytes: &[u8]| {
     let Ok(dir) = tempfile::tempdir() else { return };
     let machine = MemoryStateMachine::new(GroupId::META, dir.path());
-    let incoming = machine.incoming_path();
+    let incoming = machine.snapshots().incoming_path();
     if write(&incoming, bytes).is_err() {
         return;
     }
-    let installed = aspen_fuzz::block_on(machine.install_snapshot(incoming));
-    let faults = aspen_fuzz::block_on(machine.check_integrity());
+    let installed = aspen_fuzz::block_on(machine.snapshots().install_snapshot(incoming));
+    let faults = aspen_fuzz::block_on(machine.integrity().check_integrity());
     assert!(installed.is_err() || faults.is_ok_and(|faults| faults.is_empty()));
 });

@@ -81,7 +81,7 @@ impl Location {
     ///
     /// # Errors
     /// As [`back_up`].
-    pub async fn write_backup(
+    pub(crate) async fn write_backup(
         &self,
         store: &StoreShards,
         moment: &Moment,
@@ -242,7 +242,7 @@ impl<W: Send + 'static> Reading<W> {
     async fn run(self: Arc<Self>) -> Result<(), BackupError> {
         while let Some(part) = self.parts.next().await {
             // On a slow link, a page may take longer than the request timeout.
-            let transfer = aspen_core::progress::Progress::default();
+            let transfer = aspen_core::runtime::progress::Progress::default();
             if let Err(error) = transfer.scope(self.read(part)).await {
                 self.parts.close();
                 return Err(error);

@@ -92,7 +92,7 @@ impl Location {
     }
 
     /// Returns whether it is in object storage.
-    pub fn is_remote(&self) -> bool {
+    pub(crate) fn is_remote(&self) -> bool {
         self.storage.is_some()
     }
 

@@ -65,7 +65,8 @@ fn run(cli: Cli) -> Result<(), CliError> {
         .build()
         .map_err(CliError::io("cannot start the runtime"))?;
     // Only an explicit timeout ends a request that is still crossing a slow link.
-    let progress = cli.global.timeout.is_none().then(aspen_core::progress::Progress::default);
+    let progress =
+        cli.global.timeout.is_none().then(aspen_core::runtime::progress::Progress::default);
     let command = Box::pin(commands::run(cli));
     let result = match progress {
         Some(progress) => runtime.block_on(progress.scope(command)),
@@ -78,7 +79,7 @@ fn run(cli: Cli) -> Result<(), CliError> {
 
 /// iroh's relay transport logs an error when the runtime shuts down, and no other.
 const LOG_DEFAULT: &str = "error,aspen_backup=warn,aspen_s3=warn,aspen_listener=warn,\
-    aspen_core::trace::slow_query=warn,\
+    aspen_core::runtime::trace::slow_query=warn,\
     iroh::socket::transports::relay=off,iroh::socket::transports::relay::actor=error";
 
 /// Logs go to standard error, at the level of `ASPEN_LOG` (by default `error`, and the

@@ -12,6 +12,7 @@ pub use crate::command::{Conflict, Rejection};
 pub use crate::kv::key::{InvalidKey, ValueTooLarge};
 pub use crate::kv::sql::SqlError;
 pub use crate::kv::watch::WatchError;
+use crate::runtime::memory::OutOfMemory;
 use crate::{EndpointKey, GroupId, LockHeld, NodeId, Revision, ShardId};
 
 /// What the caller of a failed operation should do.
@@ -346,5 +347,17 @@ impl Rejection {
             | Self::ResultDropped { .. }
             | Self::Invalid(_) => ErrorKind::Invalid,
         }
+    }
+}
+
+impl From<OutOfMemory> for ReadError {
+    fn from(error: OutOfMemory) -> Self {
+        Self::Overloaded(error.to_string())
+    }
+}
+
+impl From<OutOfMemory> for WriteFailure {
+    fn from(error: OutOfMemory) -> Self {
+        Self::Overloaded(error.to_string())
     }
 }

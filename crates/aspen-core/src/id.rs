@@ -137,7 +137,7 @@ impl fmt::Display for GroupId {
     }
 }
 
-pub(crate) fn parse_hex<const LEN: usize>(text: &str) -> Option<[u8; LEN]> {
+fn parse_hex<const LEN: usize>(text: &str) -> Option<[u8; LEN]> {
     let bytes = data_encoding::HEXLOWER.decode(text.as_bytes()).ok()?;
     bytes.try_into().ok()
 }

@@ -44,7 +44,7 @@
 //! * [`Transport`] carries messages between nodes. All access to clocks, tasks, threads and
 //!   randomness goes through [`runtime`], so that a simulator can replace them.
 //!
-//! Architecture invariant: this crate depends on no other workspace crate and does no I/O.
+//! Architecture invariant: this crate does no I/O, and depends on no workspace crate but the runtime.
 
 pub mod access;
 pub mod admin;
@@ -59,17 +59,10 @@ pub mod limits;
 pub mod pacing;
 pub mod replication;
 pub mod request;
-pub mod runtime;
 pub mod turn;
 
 #[doc(hidden)]
 pub mod etcd;
-#[doc(hidden)]
-pub mod memory;
-#[doc(hidden)]
-pub mod progress;
-#[doc(hidden)]
-pub mod trace;
 #[doc(hidden)]
 pub mod upkeep;
 #[doc(hidden)]
@@ -80,6 +73,7 @@ mod duration_histogram;
 mod id;
 mod range_index;
 
+pub use aspen_runtime as runtime;
 #[doc(no_inline)]
 pub use {admin::*, errors::*, kv::*, limits::*, replication::*};
 

@@ -100,27 +100,27 @@ impl Gateway {
     }
 
     /// Returns a user's roles.
-    pub async fn user_get(&self, NameRef { name }: NameRef) -> Result<RolesResponse> {
+    pub(crate) async fn user_get(&self, NameRef { name }: NameRef) -> Result<RolesResponse> {
         let policy = self.policy(false).await?;
         let roles = policy.accounts.get(&name).ok_or(Error::USER_NOT_FOUND)?.user.roles.clone();
         Ok(RolesResponse { header: self.current_header(), roles })
     }
 
     /// Lists the users.
-    pub async fn user_list(&self, _: Empty) -> Result<UsersResponse> {
+    pub(crate) async fn user_list(&self, _: Empty) -> Result<UsersResponse> {
         let users = self.policy(false).await?.accounts.keys().cloned().collect();
         Ok(UsersResponse { header: self.current_header(), users })
     }
 
     /// Returns a role's permissions.
-    pub async fn role_get(&self, RoleRef { role }: RoleRef) -> Result<RoleGetResponse> {
+    pub(crate) async fn role_get(&self, RoleRef { role }: RoleRef) -> Result<RoleGetResponse> {
         let store = &self.policy(false).await?.store;
         let perm = store.roles[store.find_role(&role)?].permissions.clone();
         Ok(RoleGetResponse { header: self.current_header(), perm })
     }
 
     /// Lists the roles.
-    pub async fn role_list(&self, _: Empty) -> Result<RolesResponse> {
+    pub(crate) async fn role_list(&self, _: Empty) -> Result<RolesResponse> {
         let roles =
             self.policy(false).await?.store.roles.iter().map(|it| it.name.clone()).collect();
         Ok(RolesResponse { header: self.current_header(), roles })

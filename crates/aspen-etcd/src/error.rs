@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use aspen_core::memory::Exhausted;
+use aspen_core::runtime::memory::Exhausted;
 use aspen_core::{
     ClassifiedError, InvalidRequest, ReadError, Rejection, WriteError, WriteFailure, wording,
 };

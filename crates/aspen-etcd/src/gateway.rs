@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aspen_core::Revision;
 use aspen_core::etcd::EtcdCommand;
-use aspen_core::memory::Budget;
+use aspen_core::runtime::memory::Budget;
 use aspen_core::runtime::{self, watch};
 use futures_util::future::join4;
 use futures_util::stream::BoxStream;

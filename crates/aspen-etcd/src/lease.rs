@@ -116,7 +116,7 @@ impl Gateway {
     }
 
     /// Returns the time that a lease has left; -1 for an unknown lease.
-    pub async fn lease_time_to_live(
+    pub(crate) async fn lease_time_to_live(
         &self,
         LeaseTimeToLiveRequest { id, keys }: LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse> {
@@ -136,7 +136,7 @@ impl Gateway {
     }
 
     /// Lists the leases in the order in which they expire, or by id if there are very many.
-    pub async fn lease_leases(&self, _: Empty) -> Result<LeaseLeasesResponse> {
+    pub(crate) async fn lease_leases(&self, _: Empty) -> Result<LeaseLeasesResponse> {
         let header = self.header(self.local_state().await?.revision);
         let ids = in_time(self.backend.leases().list()).await?;
         let ids =

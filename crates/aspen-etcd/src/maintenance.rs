@@ -25,7 +25,10 @@ impl AlarmMember {
 
 impl Gateway {
     /// Lists the members. Needs no majority unless the request is linearizable.
-    pub async fn member_list(&self, request: MemberListRequest) -> Result<MemberListResponse> {
+    pub(crate) async fn member_list(
+        &self,
+        request: MemberListRequest,
+    ) -> Result<MemberListResponse> {
         self.local_state().await?;
         if request.linearizable {
             self.refresh_cluster().await?;
@@ -119,7 +122,7 @@ impl Gateway {
     }
 
     /// Answers gRPC's health check.
-    pub async fn health_check(&self, _: Empty) -> Result<HealthCheckResponse> {
+    pub(crate) async fn health_check(&self, _: Empty) -> Result<HealthCheckResponse> {
         let serves = self.state_now().is_ok();
         let status = if serves { ServingStatus::SERVING } else { ServingStatus::NOT_SERVING };
         Ok(HealthCheckResponse { status })

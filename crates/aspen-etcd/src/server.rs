@@ -15,7 +15,7 @@ mod snapshot;
 
 use std::sync::Arc;
 
-use aspen_core::memory::Budget;
+use aspen_core::runtime::memory::Budget;
 use aspen_core::web_page;
 use aspen_listener::Acceptor;
 pub use aspen_listener::Tls;

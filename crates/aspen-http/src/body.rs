@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::memory::Permit;
+use aspen_core::runtime::memory::Permit;
 use aspen_core::{InvalidRequest, TRANSACTION_BYTES_MAX, runtime};
 use aspen_layers::document;
 use axum::body::{Body, HttpBody};

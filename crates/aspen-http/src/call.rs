@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aspen_client::txn::Database;
 use aspen_client::{Client, ShardClient};
-use aspen_core::memory::Permit;
+use aspen_core::runtime::memory::Permit;
 use aspen_core::{InvalidRequest, KeyValueStore, VALUE_BYTES_MAX, Value, runtime};
 use aspen_layers::Namespace;
 use aspen_layers::coordination::Coordinator;

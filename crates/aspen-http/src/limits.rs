@@ -1,6 +1,6 @@
 //! Limits on what one ticket, and all tickets together, can make the server hold.
 
-use aspen_core::memory::{Budget, Exhausted, Permit};
+use aspen_core::runtime::memory::{Budget, Exhausted, Permit};
 use bytes::Bytes;
 
 use crate::problem::{Code, Problem, Result};

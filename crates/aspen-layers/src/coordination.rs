@@ -50,10 +50,10 @@ pub use lock::{Lock, LockHolder};
 #[doc(hidden)]
 pub use queue::keys::is_queue_claim;
 pub use queue::{
-    DeadLetter, Message, MessageId, MessageRef, QUEUE_IN_FLIGHT_MAX, QUEUE_REASON_BYTES_MAX, Queue,
-    QueueCounts, QueueOptions, QueueStatus, ReadyMessage, WaitingMessage,
+    DeadLetter, Message, MessageId, MessageRef, QUEUE_IN_FLIGHT_MAX, Queue, QueueCounts,
+    QueueOptions, QueueStatus, ReadyMessage, WaitingMessage,
 };
-pub use rate_limiter::{RATE_PERMITS_MAX, RateDecision, RateLimit, RateLimiter};
+pub use rate_limiter::{RateDecision, RateLimit, RateLimiter};
 pub use read_write_lock::ReadWriteLock;
 pub use semaphore::{SEMAPHORE_PERMITS_MAX, Semaphore};
 pub use sequence::{SEQUENCE_BLOCK_MAX, Sequence};

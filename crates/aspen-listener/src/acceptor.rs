@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::runtime::trace::LogLimit;
 use aspen_core::runtime::{self, watch};
-use aspen_core::trace::LogLimit;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::Shutdown;

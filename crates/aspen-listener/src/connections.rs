@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::memory::{Budget, Exhausted, Permit};
 use aspen_core::runtime;
+use aspen_core::runtime::memory::{Budget, Exhausted, Permit};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use aspen_core::runtime::trace::LogLimit;
 use aspen_core::runtime::{self, Instant};
-use aspen_core::trace::LogLimit;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;

@@ -1,6 +1,6 @@
 //! Propagation of trace contexts from clients to nodes.
 
-use aspen_core::trace::TraceContext;
+use aspen_core::runtime::trace::TraceContext;
 use tracing::{Span, info_span};
 
 /// The client's span of a request and the context to send, if the caller is in a sampled trace.

@@ -5,7 +5,7 @@
 
 use aspen_core::codec::bounded::bounded_by;
 use aspen_core::request::{EncodedRequest, EncodedResponse};
-use aspen_core::trace::TraceContext;
+use aspen_core::runtime::trace::TraceContext;
 use aspen_core::{
     ClientRequest, ClientResponse, Lane, MESSAGE_BYTES_MAX, PeerRejection, PeerRequest,
 };

@@ -8,7 +8,7 @@
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 /// The longest URL of a relay, in bytes after `https://`.
-pub const RELAY_URL_BYTES_MAX: usize = PIECES_MAX * PIECE_BYTES;
+pub(crate) const RELAY_URL_BYTES_MAX: usize = PIECES_MAX * PIECE_BYTES;
 
 /// How many addresses a URL takes at most. A peer has no more than
 /// [`ADDRESSES_PER_PEER_MAX`](crate::ADDRESSES_PER_PEER_MAX), and some are for its sockets.

@@ -199,7 +199,7 @@ impl Group {
 
     /// How many transactions over several shards hold locks here, as far as this replica knows.
     pub fn prepared_transactions(&self) -> usize {
-        self.replica.state.prepared_transactions()
+        self.replica.state.locks().prepared_transactions()
     }
 
     /// The revision that a linearizable read would see at least: that of everything acknowledged
@@ -430,7 +430,7 @@ impl Group {
 
     /// Returns whether a comparison found that the replicas differ and none can be overruled.
     pub fn is_disputed(&self) -> bool {
-        self.replica.state.is_disputed()
+        self.replica.state.integrity().is_disputed()
     }
 
     /// Waits until `what` holds for the metrics.

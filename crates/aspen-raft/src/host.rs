@@ -119,7 +119,7 @@ impl RaftHost {
         if self.group(group).is_some() {
             return Err(OpenError::AlreadyOpen(group));
         }
-        state.join_account(&self.disk_account);
+        state.files().join_account(&self.disk_account);
         let (transport, options) = (self.transport.clone(), self.options.clone());
         let builder = ReplicaBuilder {
             group,
@@ -255,7 +255,8 @@ impl RaftHost {
     pub async fn failed(&self) -> GroupId {
         loop {
             let groups = self.groups();
-            let mut sound = groups.iter().filter(|group| group.state().damage().is_none());
+            let mut sound =
+                groups.iter().filter(|group| group.state().integrity().damage().is_none());
             let stopped = sound.find(|group| group.replica.has_stopped());
             if let Some(group) = stopped {
                 return group.id();

@@ -8,7 +8,7 @@ pub(crate) mod snapshot_files;
 
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::{GroupId, Lane, NodeId, PeerRequest, Transport};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

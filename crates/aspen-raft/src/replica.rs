@@ -99,7 +99,7 @@ impl Replica {
     }
 
     pub(crate) fn upkeep(&self) -> &UpkeepRecord {
-        self.state.upkeep().unwrap_or(&self.unsaved_upkeep)
+        self.state.files().upkeep().unwrap_or(&self.unsaved_upkeep)
     }
 
     pub(crate) fn is_leader(&self) -> bool {

@@ -63,7 +63,7 @@ impl Router {
     }
 
     /// The same for what a step touches.
-    pub fn shard_for_operation(&self, operation: &Operation) -> Option<ShardId> {
+    pub(crate) fn shard_for_operation(&self, operation: &Operation) -> Option<ShardId> {
         match operation {
             // A versionstamp goes over zero bytes and begins with one, so that the key's partition
             // is the same before and after.

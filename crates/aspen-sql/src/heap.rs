@@ -8,7 +8,7 @@ use std::ffi::{c_int, c_void};
 use std::ptr;
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use aspen_core::memory::{Budget, MemoryAccount, Permit};
+use aspen_core::runtime::memory::{Budget, MemoryAccount, Permit};
 use rusqlite::ffi::{self, sqlite3_mem_methods};
 
 /// What a query's permit covers: a page cache and a sorter.

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use aspen_core::memory::{Budget, Exhausted, MemoryAccount, Permit, RequestMemory};
+use aspen_core::runtime::memory::{Budget, Exhausted, MemoryAccount, Permit, RequestMemory};
 use aspen_core::{ReadError, SqlError, runtime};
 use futures_util::future::{Either, OptionFuture, select};
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::memory::{MemoryAccount, RequestMemory};
+use aspen_core::runtime::memory::{MemoryAccount, RequestMemory};
 use aspen_core::runtime::{self, Instant, watch};
 use aspen_core::{ReadError, SqlError};
 use futures_util::future::{Either, select};

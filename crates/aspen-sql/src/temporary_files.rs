@@ -6,7 +6,7 @@ use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr;
 use std::sync::OnceLock;
 
-use aspen_core::memory::{Budget, Permit};
+use aspen_core::runtime::memory::{Budget, Permit};
 use rusqlite::ffi::{self, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
 use rusqlite::{Connection, OpenFlags};
 
@@ -141,7 +141,7 @@ unsafe extern "C" fn close(file: *mut sqlite3_file) -> c_int {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use aspen_core::memory::MemoryAccount;
+    use aspen_core::runtime::memory::MemoryAccount;
     use rusqlite::ErrorCode;
 
     use super::*;

@@ -12,7 +12,7 @@
 //! * [`StateMachine`] is one group's replicated state. Commands are implemented once, in
 //!   [`apply`](crate::state::apply), against the [`Tables`] trait, which both [`MemoryTables`] and
 //!   the SQLite tables implement.
-//! * [`SqliteStateMachine`] keeps recent changes in a bounded memtable (the *memtable* in the code)
+//! * [`SqliteStateMachine`] keeps recent changes in a bounded memtable
 //!   on top of the on-disk state in SQLite (the *on-disk state*). The log covers changes that have
 //!   not been flushed yet. To shrink the log, call [`StateMachine::flush`], and then
 //!   [`GroupLog::purge`] up to the position that it returns.

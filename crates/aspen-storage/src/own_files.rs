@@ -99,7 +99,7 @@ pub fn require_room_for_copy(file: &Path, bytes: u64) -> io::Result<()> {
 /// Returns what a node keeps free on a disk of some size: enough for a round of deletes, and for
 /// the merges that then free their space.
 #[doc(hidden)]
-pub fn reserve_bytes(disk_bytes: u64) -> u64 {
+pub(crate) fn reserve_bytes(disk_bytes: u64) -> u64 {
     (disk_bytes / 4).min(128 << 20)
 }
 

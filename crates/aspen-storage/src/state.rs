@@ -31,8 +31,8 @@ pub use leases::{Lease, LeaseChange, LeaseTable, LeaseTerms};
 #[doc(hidden)]
 pub use locks::{LockTable, Prepared};
 pub use machine::{
-    AppliedState, CopyId, Entry, EntryPayload, LeasedKeys, Position, SnapshotFile, StateMachine,
-    StateSize,
+    AppliedState, CopyId, Entry, EntryPayload, LeasedKeys, Position, SnapshotFile, StateFiles,
+    StateIntegrity, StateLeases, StateLocks, StateMachine, StateSize, StateSnapshots,
 };
 pub use memory_machine::{MemoryDisk, MemoryStateMachine};
 pub use memory_tables::MemoryTables;
@@ -49,9 +49,9 @@ pub use snapshot::{
     SnapshotHeader, SnapshotReader, SnapshotWriter,
 };
 pub use sqlite::{
-    DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemoryLimits, MemorySql, READERS_MAX,
-    SqliteStateMachine, StateDigest, StateFormat, StateOptions, StateRebuild, StoredPosition,
-    check_dir, check_state, is_disputed, stored_position, stored_revision,
+    DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemoryLimits, MemorySql, SqliteStateMachine,
+    StateDigest, StateFormat, StateOptions, StateRebuild, StoredPosition, check_dir, check_state,
+    is_disputed, stored_position, stored_revision,
 };
 #[doc(hidden)]
 pub use sqlite::{

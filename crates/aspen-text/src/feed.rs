@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use crate::Dialect;
 
 /// Formats the change of a document.
-pub fn document_change(change: &DocumentChange) -> String {
+pub(crate) fn document_change(change: &DocumentChange) -> String {
     let text = change.document.as_ref().map(|document| document.text().as_bytes());
     with_content(json!({"id": change.id.as_str()}), "document", text)
 }
@@ -32,7 +32,7 @@ pub fn table_event(table: &TableKeys, event: &WatchEvent, dialect: Dialect) -> S
 }
 
 /// Formats the new value of a table's entry, or its deletion.
-pub fn entry_change(
+pub(crate) fn entry_change(
     table: &TableKeys,
     key: &Key,
     value: Option<&Value>,

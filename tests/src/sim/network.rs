@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::runtime::sim::sleep;
 use aspen_core::{EndpointKey, NodeId, NodeRecord};
 use madsim::rand::{Rng, thread_rng};

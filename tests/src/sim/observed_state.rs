@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aspen_core::runtime::watch;
-use aspen_core::{
-    Access, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply, Reply,
-    Revision, ScanPage, ScanRequest, Validation, codec, runtime,
+use aspen_core::{Key, ReadReply, Reply, Revision, ScanPage, ScanRequest, codec, runtime};
+use aspen_storage::state::{
+    CopyId, DigestScan, StateFiles, StateIntegrity, StateLeases, StateLocks, StateSize,
+    StateSnapshots,
 };
-use aspen_storage::state::{CopyId, DigestScan, StateSize, WriteDelays};
 use aspen_storage::{
-    AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
-    SnapshotFile, StateError, StateMachine,
+    AppliedState, Changes, ChangesRequest, Entry, EntryPayload, SnapshotFile, StateError,
+    StateMachine,
 };
 use async_trait::async_trait;
 
@@ -123,26 +123,6 @@ impl StateMachine for ObservedState {
         Ok(replies)
     }
 
-    fn lease_feed(&self) -> &LeaseFeed {
-        self.inner.lease_feed()
-    }
-
-    async fn leases(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
-        self.inner.leases().await
-    }
-
-    async fn granted_ttls(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, StateError> {
-        self.inner.granted_ttls(leases).await
-    }
-
-    async fn leased(
-        &self,
-        lease: LeaseId,
-        keys_max: usize,
-    ) -> Result<Option<LeasedKeys>, StateError> {
-        self.inner.leased(lease, keys_max).await
-    }
-
     async fn read(
         &self,
         requests: Vec<(Vec<Key>, Option<Revision>)>,
@@ -162,48 +142,12 @@ impl StateMachine for ObservedState {
         self.inner.scan(request, at).await
     }
 
-    fn lock_on(
-        &self,
-        accesses: &mut dyn Iterator<Item = Access>,
-        prepares: u64,
-    ) -> Option<LockHeld> {
-        self.inner.lock_on(accesses, prepares)
-    }
-
     fn is_restoring_whole(&self) -> bool {
         self.inner.is_restoring_whole()
     }
 
     fn resize_number(&self) -> Option<u64> {
         self.inner.resize_number()
-    }
-
-    fn prepares(&self) -> u64 {
-        self.inner.prepares()
-    }
-
-    fn prepared_transactions(&self) -> usize {
-        self.inner.prepared_transactions()
-    }
-
-    fn held_transactions(&self) -> Vec<LockHeld> {
-        self.inner.held_transactions()
-    }
-
-    fn future_outcomes(&self, after_ms: u64, id: aspen_core::TransactionId) -> usize {
-        self.inner.future_outcomes(after_ms, id)
-    }
-
-    async fn validate(
-        &self,
-        reads: Vec<ReadConflict>,
-        prepares: u64,
-    ) -> Result<Validation, StateError> {
-        self.inner.validate(reads, prepares).await
-    }
-
-    async fn parts(&self, request: PartsRequest) -> Result<PartsReply, StateError> {
-        self.inner.parts(request).await
     }
 
     async fn sql(
@@ -237,105 +181,102 @@ impl StateMachine for ObservedState {
         flushed
     }
 
-    async fn build_snapshot(&self) -> Result<SnapshotFile, StateError> {
-        self.inner.build_snapshot().await
-    }
-
-    async fn latest_snapshot(&self) -> Result<Option<SnapshotFile>, StateError> {
-        self.inner.latest_snapshot().await
-    }
-
-    async fn remove_snapshots(&self) -> Result<(), StateError> {
-        self.inner.remove_snapshots().await
-    }
-
-    fn damage(&self) -> Option<String> {
-        self.inner.damage().inspect(|reason| self.oracle.found_damage(self.replica, reason))
-    }
-
-    fn mark_damaged(&self, reason: &str) {
-        self.inner.mark_damaged(reason);
-    }
-
-    fn unconfirmed_copy(&self) -> Option<CopyId> {
-        self.inner.unconfirmed_copy()
-    }
-
-    async fn confirm_copy(&self, copy: CopyId) -> Result<(), StateError> {
-        self.inner.confirm_copy(copy).await
-    }
-
-    fn check_files(&self) -> std::io::Result<()> {
-        self.inner.check_files()
-    }
-
-    fn is_disputed(&self) -> bool {
-        self.inner.is_disputed()
-    }
-
-    async fn set_disputed(&self, is_disputed: bool) -> Result<(), StateError> {
-        self.inner.set_disputed(is_disputed).await
-    }
-
     fn size(&self) -> StateSize {
         self.inner.size()
     }
 
-    fn has_digest(&self) -> bool {
-        self.inner.has_digest()
+    async fn close(&self) -> Result<(), StateError> {
+        self.inner.close().await
     }
 
-    async fn begin_digest(&self) -> Result<DigestScan, StateError> {
-        self.inner.begin_digest().await
+    fn locks(&self) -> &dyn StateLocks {
+        self.inner.locks()
+    }
+
+    fn leases(&self) -> &dyn StateLeases {
+        self.inner.leases()
+    }
+
+    fn snapshots(&self) -> &dyn StateSnapshots {
+        self
+    }
+
+    fn integrity(&self) -> &dyn StateIntegrity {
+        self
+    }
+
+    fn files(&self) -> &dyn StateFiles {
+        self.inner.files()
+    }
+}
+
+#[async_trait]
+impl StateSnapshots for ObservedState {
+    async fn build_snapshot(&self) -> Result<SnapshotFile, StateError> {
+        self.inner.snapshots().build_snapshot().await
+    }
+
+    async fn latest_snapshot(&self) -> Result<Option<SnapshotFile>, StateError> {
+        self.inner.snapshots().latest_snapshot().await
+    }
+
+    async fn remove_snapshots(&self) -> Result<(), StateError> {
+        self.inner.snapshots().remove_snapshots().await
     }
 
     fn incoming_path(&self) -> PathBuf {
-        self.inner.incoming_path()
+        self.inner.snapshots().incoming_path()
     }
 
     async fn install_snapshot(&self, path: PathBuf) -> Result<AppliedState, StateError> {
-        let installed = self.inner.install_snapshot(path).await?;
+        let installed = self.inner.snapshots().install_snapshot(path).await?;
         self.oracle.installed(self.replica, place(&installed));
         Ok(installed)
     }
+}
+
+#[async_trait]
+impl StateIntegrity for ObservedState {
+    fn damage(&self) -> Option<String> {
+        self.inner
+            .integrity()
+            .damage()
+            .inspect(|reason| self.oracle.found_damage(self.replica, reason))
+    }
+
+    fn mark_damaged(&self, reason: &str) {
+        self.inner.integrity().mark_damaged(reason);
+    }
+
+    fn unconfirmed_copy(&self) -> Option<CopyId> {
+        self.inner.integrity().unconfirmed_copy()
+    }
+
+    async fn confirm_copy(&self, copy: CopyId) -> Result<(), StateError> {
+        self.inner.integrity().confirm_copy(copy).await
+    }
+
+    fn check_files(&self) -> std::io::Result<()> {
+        self.inner.integrity().check_files()
+    }
+
+    fn is_disputed(&self) -> bool {
+        self.inner.integrity().is_disputed()
+    }
+
+    async fn set_disputed(&self, is_disputed: bool) -> Result<(), StateError> {
+        self.inner.integrity().set_disputed(is_disputed).await
+    }
+
+    fn has_digest(&self) -> bool {
+        self.inner.integrity().has_digest()
+    }
+
+    async fn begin_digest(&self) -> Result<DigestScan, StateError> {
+        self.inner.integrity().begin_digest().await
+    }
 
     async fn check_integrity(&self) -> Result<Vec<String>, StateError> {
-        self.inner.check_integrity().await
-    }
-
-    fn write_delays(&self) -> WriteDelays {
-        self.inner.write_delays()
-    }
-
-    fn owed_bytes(&self) -> u64 {
-        self.inner.owed_bytes()
-    }
-
-    fn join_account(&self, account: &Arc<aspen_storage::state::DiskAccount>) {
-        self.inner.join_account(account);
-    }
-
-    fn flush_failure(&self) -> Option<StateError> {
-        self.inner.flush_failure()
-    }
-
-    async fn settle(&self) {
-        self.inner.settle().await;
-    }
-
-    fn upkeep(&self) -> Option<&aspen_core::upkeep::UpkeepRecord> {
-        self.inner.upkeep()
-    }
-
-    fn save_upkeep(&self) {
-        self.inner.save_upkeep();
-    }
-
-    fn head_bytes(&self) -> usize {
-        self.inner.head_bytes()
-    }
-
-    async fn close(&self) -> Result<(), StateError> {
-        self.inner.close().await
+        self.inner.integrity().check_integrity().await
     }
 }

@@ -86,7 +86,7 @@ pub(crate) struct Content {
 }
 
 async fn check(replica: &Arc<Group>, node: NodeId) -> Result<(), Violation> {
-    let faults = replica.state().check_integrity().await;
+    let faults = replica.state().integrity().check_integrity().await;
     let faults = faults.unwrap_or_else(|error| vec![error.to_string()]);
     match faults.is_empty() {
         true => Ok(()),

@@ -56,7 +56,7 @@ async fn entries_as_they_are_applied() {
                 }
                 Err(error) => panic!("{error}"),
             }
-            assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
+            assert_eq!(machine.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
         }
     }
     assert!(applied > 200 && corrupt > 200, "{applied} applied, {corrupt} corrupt");

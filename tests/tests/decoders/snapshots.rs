@@ -46,7 +46,7 @@ async fn snapshot(dir: &Path) -> Vec<u8> {
     for index in 1..=5 {
         machine.apply(vec![entry(index)]).await.unwrap();
     }
-    let file = machine.build_snapshot().await.unwrap();
+    let file = machine.snapshots().build_snapshot().await.unwrap();
     machine.close().await.unwrap();
     std::fs::read(file.path).unwrap()
 }
@@ -155,9 +155,9 @@ async fn check_rows(machine: &dyn StateMachine, seed: u64, files: usize) {
     let (mut installed, mut refused) = (0, 0);
     for number in 0..files {
         let before = (machine.applied(), machine.revision());
-        let incoming = machine.incoming_path();
+        let incoming = machine.snapshots().incoming_path();
         write(&incoming, &hostile_rows(&mut hostile, &good));
-        match machine.install_snapshot(incoming).await {
+        match machine.snapshots().install_snapshot(incoming).await {
             Ok(_) => installed += 1,
             Err(error) => {
                 assert!(is_specific(&error), "file {number}: {error}");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::trace::TraceContext;
+use aspen_core::runtime::trace::TraceContext;
 use aspen_core::{Key, KeyValueStore, Value};
 use aspen_tests::ProcessCluster;
 use opentelemetry::trace::{TraceContextExt, TracerProvider};

@@ -88,7 +88,7 @@ impl Replica {
 
     /// Whether all is there that was reported durable, and nothing else.
     async fn judge(&self, durable: u64) -> Result<(), String> {
-        let faults = self.state.check_integrity().await;
+        let faults = self.state.integrity().check_integrity().await;
         let faults = faults.unwrap_or_else(|error| vec![error.to_string()]);
         if !faults.is_empty() {
             return Err(faults.join("; "));

@@ -7,7 +7,8 @@ use super::tree::Tree;
 /// Each package of the workspace and the packages of the workspace that it may depend on. The
 /// order is the order of the layers: nothing may depend on a package further down.
 const EDGES: &[(&str, &[&str])] = &[
-    ("aspen-core", &[]),
+    ("aspen-runtime", &[]),
+    ("aspen-core", &["aspen-runtime"]),
     ("aspen-sharding", &["aspen-core"]),
     ("aspen-txn", &["aspen-core", "aspen-sharding"]),
     ("aspen-backup", &["aspen-core", "aspen-sharding", "aspen-txn"]),

@@ -24,7 +24,7 @@ where
     let mut _problem = None;
     loop {
         // On a slow link, a page may take longer than the request timeout.
-        match aspen_core::progress::Progress::default().scope(request()).await {
+        match aspen_core::runtime::progress::Progress::default().scope(request()).await {
             Err(error) if is_passing(&error) => {
                 tracing::debug!(%error, "the transfer waits");
                 _problem = Some(progress.waits_for(error.to_string()));

@@ -63,7 +63,7 @@ impl StorageFailure {
     }
 
     /// Returns whether starting over would fail in the same way.
-    pub fn is_permanent(self) -> bool {
+    pub(crate) fn is_permanent(self) -> bool {
         !matches!(self, Self::Transient | Self::Conflict)
     }
 }

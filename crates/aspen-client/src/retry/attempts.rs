@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::runtime::{self, Backoff, Instant};
 use aspen_core::{EndpointKey, GroupId, NodeId, NotLeader};
 use aspen_net::{CallError, PeerAddress};

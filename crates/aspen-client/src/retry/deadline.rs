@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::runtime::{self, Elapsed, Instant};
 
 /// A deadline, and the timeout that it was made of (for messages).

@@ -8,9 +8,9 @@ use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
 use aspen_core::request::health::GetLeader;
 use aspen_core::request::{EncodedRequest, decode_response};
+use aspen_core::runtime::progress::Progress;
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{EndpointKey, Term};
 use aspen_net::{CallError, PeerAddress};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
 use aspen_core::request::watch::QueuePolls;
 use aspen_core::request::{EncodedRequest, decode_response};
+use aspen_core::runtime::progress::Progress;
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
     ClientRequest, ClientResponse, Moved, ReadError, Revision, WATCH_SESSION_ADDS_MAX, WatchError,

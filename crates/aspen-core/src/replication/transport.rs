@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::progress::Progress;
+use crate::runtime::progress::Progress;
 use crate::{GroupId, NodeId};
 
 /// The largest message between processes, in bytes. Every batch and chunk is cut to stay below it.

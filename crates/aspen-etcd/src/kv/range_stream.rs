@@ -11,7 +11,7 @@ use crate::{Gateway, Messages};
 
 impl Gateway {
     /// Reads a range in chunks. The last one has the header and the count.
-    pub async fn range_stream(
+    pub(crate) async fn range_stream(
         self: Arc<Self>,
         request: RangeRequest,
     ) -> Result<Messages<RangeStreamResponse>> {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use aspen_core::etcd::{Condition, Keys};
-use aspen_core::memory::Permit;
+use aspen_core::runtime::memory::Permit;
 use aspen_core::{Key, KeyValue, Revision, Value, runtime};
 use futures_util::future::BoxFuture;
 

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
-use aspen_core::memory::Permit;
 use aspen_core::runtime;
+use aspen_core::runtime::memory::Permit;
 use aspen_listener::Shutdown;
 use bytes::Bytes;
 use futures_util::future::FutureExt;

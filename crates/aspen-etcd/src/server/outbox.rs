@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use aspen_core::memory::{Budget, Permit};
+use aspen_core::runtime::memory::{Budget, Permit};
 use aspen_core::runtime::{self, Instant};
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::memory::{Budget, Permit};
+use aspen_core::runtime::memory::{Budget, Permit};
 use aspen_core::{KeyRange, RangeIndex, ReadError, Revision, WatchEvent, WatchPosition, runtime};
 use parking_lot::Mutex;
 use tokio::sync::Notify;

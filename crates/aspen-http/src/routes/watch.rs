@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::memory::Permit;
+use aspen_core::runtime::memory::Permit;
 use aspen_core::{
     KeyRange, Position, Projection, ReadError, Revision, ScanRequest, Watch, WatchError,
     WatchRequest, WatchStream, WatchUpdate, runtime,

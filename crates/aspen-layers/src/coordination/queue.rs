@@ -31,7 +31,7 @@ use super::waiting::with_timeout;
 
 pub use inspect::{QueueCounts, QueueStatus, ReadyMessage, WaitingMessage};
 pub(super) use local::LocalQueues;
-pub use message::{DeadLetter, Message, MessageId, QUEUE_REASON_BYTES_MAX};
+pub use message::{DeadLetter, Message, MessageId};
 pub use options::{QUEUE_IN_FLIGHT_MAX, QueueOptions};
 pub use reference::MessageRef;
 

@@ -11,7 +11,7 @@ use super::CoordinationError;
 use super::keyspace::Keyspace;
 
 /// The maximum number of permits that a bucket can hold, or gain in one period.
-pub const RATE_PERMITS_MAX: u32 = 1_000_000_000;
+pub(crate) const RATE_PERMITS_MAX: u32 = 1_000_000_000;
 
 /// The longest period of a limit. A limit for longer is a quota, for which there are counters.
 const RATE_PERIOD_MAX: Duration = Duration::from_secs(24 * 60 * 60);

@@ -93,10 +93,7 @@ pub use change::Change;
 pub use check::{CheckReport, FINDINGS_MAX, Finding};
 pub use codec::{Codec, CodecError, NoSuchField};
 pub use collection::Collection;
-pub use definition::{
-    COLUMNS_MAX, CollectionDefinition, Column, Extractor, INDEXES_MAX, IndexDefinition,
-};
-pub use entry::ENTRIES_OF_RECORD_MAX;
+pub use definition::{COLUMNS_MAX, CollectionDefinition, Column, Extractor, IndexDefinition};
 pub use error::IndexError;
 pub use placement::{COLLECTION_PARTITIONS_MAX, Placement};
 pub use progress::Progress;

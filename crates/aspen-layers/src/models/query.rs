@@ -41,9 +41,10 @@ pub use explanation::{AccessPath, Explanation, IndexPath, OrderSource};
 pub use field::{Field, field};
 pub use find::{QUERY_PAGE_MAX, QueryPage, Results};
 pub use interval::Interval;
-pub use matching::QUERY_RANGES_MAX;
+
 pub use predicate::{Predicate, Test};
-pub use request::{ORDER_FIELDS_MAX, Order, Query};
+pub(crate) use request::ORDER_FIELDS_MAX;
+pub use request::{Order, Query};
 
 pub(crate) use hints::QueryHints;
 pub(crate) use ranges::disjoint;

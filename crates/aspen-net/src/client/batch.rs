@@ -8,9 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
 use aspen_core::request::BatchClass;
-use aspen_core::trace::TraceContext;
+use aspen_core::runtime::progress::Progress;
+use aspen_core::runtime::trace::TraceContext;
 use aspen_core::{
     ClientRequest, ClientResponse, Command, Consistency, ControlRequest, LeaseRequest,
     MESSAGE_BYTES_MAX, SCAN_RESULTS_MAX, ScanRequest,
@@ -30,7 +30,7 @@ use crate::{CallError, propagation};
 pub const BATCH_REQUESTS_MAX: usize = 128;
 
 /// How many bytes a batch of more than one request holds.
-pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
 /// How many batches of one lane are in flight at a time. A group that has no request in any of
 /// them may send one more.

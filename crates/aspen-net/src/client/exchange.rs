@@ -2,8 +2,8 @@
 
 use std::io;
 
-use aspen_core::progress::Progress;
-use aspen_core::trace::TraceContext;
+use aspen_core::runtime::progress::Progress;
+use aspen_core::runtime::trace::TraceContext;
 use aspen_core::{ClientRequest, ClientResponse, GroupId};
 use iroh::endpoint::Connection;
 use irpc::RpcMessage;

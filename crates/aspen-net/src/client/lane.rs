@@ -4,7 +4,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{ClientRequest, ClientResponse, GroupId};
 use parking_lot::Mutex;

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::runtime::{self, Instant};
 
 /// The longest timeout. A caller that asks for more gets a day, so that no instant overflows.

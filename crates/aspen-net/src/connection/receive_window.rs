@@ -3,7 +3,7 @@
 //! Unread bytes take memory here, so a peer that has not authenticated gets a small window, and
 //! the clients share a budget.
 
-use aspen_core::memory::{Budget, Permit};
+use aspen_core::runtime::memory::{Budget, Permit};
 use iroh::endpoint::{Connection, VarInt};
 
 use crate::connection::endpoint::STREAMS_MAX;

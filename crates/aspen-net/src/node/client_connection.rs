@@ -4,9 +4,9 @@ use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::memory::{MemoryAccount, RequestMemory};
 use aspen_core::request::sql::SqlStatement;
 use aspen_core::request::{EncodedRequest, Request, RequestError};
+use aspen_core::runtime::memory::{MemoryAccount, RequestMemory};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, InvalidRequest, MESSAGE_BYTES_MAX, ReadError,
     RequestHandler, WriteError, WriteFailure, runtime,

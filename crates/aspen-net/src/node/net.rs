@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use aspen_core::memory::{Budget, MemoryAccount};
 use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::runtime::boxed;
-use aspen_core::trace::LogLimit;
+use aspen_core::runtime::memory::{Budget, MemoryAccount};
+use aspen_core::runtime::trace::LogLimit;
 use aspen_core::{
     ClientRequest, ClientResponse, ClusterId, EndpointKey, JoinReply, JoinRequest, NodeId,
     NodeRecord, PeerHandler, RequestHandler, Rights, Transport, runtime,

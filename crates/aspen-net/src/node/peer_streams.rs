@@ -1,6 +1,6 @@
 //! The choice of a stream for each message to a peer, so that data never delays a heartbeat.
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::{Lane, PeerRequest};
 use iroh::endpoint::Connection;
 use tokio::sync::Semaphore;

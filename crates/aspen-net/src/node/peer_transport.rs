@@ -5,8 +5,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
 use aspen_core::runtime::Instant;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::{
     Lane, MESSAGE_BYTES_MAX, NodeId, NodeRecord, PeerRejection, PeerRequest, Transport,
     TransportError, runtime,

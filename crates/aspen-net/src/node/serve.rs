@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use aspen_core::memory::Budget;
-use aspen_core::trace::LogLimit;
+use aspen_core::runtime::memory::Budget;
+use aspen_core::runtime::trace::LogLimit;
 use aspen_core::{Caller, NodeId, PeerHandler, RequestHandler, runtime};
 use iroh::Endpoint;
 use iroh::endpoint::{Connection, Incoming};
@@ -50,7 +50,7 @@ pub(crate) struct Server {
     pub(crate) limits: Limits,
     pub(crate) rate_limiter: Arc<RateLimiter>,
     pub(crate) window_budget: Budget,
-    pub(crate) memory: Option<Arc<aspen_core::memory::MemoryAccount>>,
+    pub(crate) memory: Option<Arc<aspen_core::runtime::memory::MemoryAccount>>,
     pub(crate) refusal_log: LogLimit,
 }
 

@@ -8,8 +8,8 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::memory::{Budget, Permit};
 use aspen_core::runtime;
+use aspen_core::runtime::memory::{Budget, Permit};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use irpc::util::{AsyncReadVarintExt, WriteVarintExt};
 use tokio::io::AsyncReadExt;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aspen_core::TicketId;
 use aspen_core::access::quota;
-use aspen_core::memory::Budget;
+use aspen_core::runtime::memory::Budget;
 use parking_lot::Mutex;
 
 use crate::access::hello::Refusal;

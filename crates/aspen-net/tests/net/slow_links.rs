@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::{Lane, NodeId, Rights, TransportError, runtime};
 use futures_util::future::join_all;
 

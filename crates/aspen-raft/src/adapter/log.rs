@@ -5,7 +5,7 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
-use aspen_core::trace::Stage;
+use aspen_core::runtime::trace::Stage;
 use aspen_core::{LogIndex, NodeId, codec, runtime};
 use aspen_storage::{GroupLog, LogError};
 use futures_util::FutureExt;

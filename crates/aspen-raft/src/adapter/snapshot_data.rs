@@ -46,9 +46,9 @@ pub(crate) async fn file_covering(
         let index = file.applied.position.as_ref().map(|position| position.index.get());
         index >= least.map(|id| id.index)
     };
-    match state.latest_snapshot().await? {
+    match state.snapshots().latest_snapshot().await? {
         Some(file) if covers(&file) => Ok(file),
-        _ => state.build_snapshot().await,
+        _ => state.snapshots().build_snapshot().await,
     }
 }
 

@@ -130,7 +130,7 @@ impl StateAdapter {
     async fn install_when_it_fits(&self, file: &ReceivedFile) -> Result<AppliedState, StateError> {
         loop {
             let began = runtime::now();
-            let error = match self.state.install_snapshot(file.0.clone()).await {
+            let error = match self.state.snapshots().install_snapshot(file.0.clone()).await {
                 Err(error @ StateError::DiskFull(_)) => error,
                 installed => return installed.inspect(|_| self.durability.resume()),
             };
@@ -168,14 +168,15 @@ impl StateAdapter {
         let _timer = self.apply_timer();
         // Before the entries, so that no read and no flush can pass a dispute without the mark.
         if let Some(is_open) = entries.iter().rev().find_map(dispute_in)
-            && let Err(error) = self.state.set_disputed(is_open).await
+            && let Err(error) = self.state.integrity().set_disputed(is_open).await
         {
             tracing::warn!(%error, "failed to record the result of a comparison");
         }
-        let (began, delays) = (runtime::now(), self.state.write_delays());
+        let (began, delays) = (runtime::now(), self.state.files().write_delays());
         let replies = self.state.apply(entries).await?;
         self.counters.count_apply(began);
-        let was_delayed = self.counters.slowdowns.count_storage(delays, self.state.write_delays());
+        let was_delayed =
+            self.counters.slowdowns.count_storage(delays, self.state.files().write_delays());
         self.meter.record(len_bytes, runtime::elapsed(began), was_delayed);
         self.applied.advance(last);
         answer(responders, replies)
@@ -190,7 +191,7 @@ impl StateAdapter {
     async fn reusable_file(&self, flushed: &AppliedState) -> Option<AppliedState> {
         let index = |applied: &AppliedState| applied.position.as_ref().map(|at| at.index);
         let purged = self.log.state().purged.map(|(index, _)| index);
-        let file = match self.state.latest_snapshot().await {
+        let file = match self.state.snapshots().latest_snapshot().await {
             Ok(file) => file.map(|file| file.applied),
             Err(error) => {
                 tracing::warn!(%error, "no snapshot file can be reused");
@@ -297,10 +298,10 @@ impl RaftStateMachine<TypeConfig> for StateAdapter {
             SnapshotData::Received(file) => self.install_when_it_fits(&file).await?,
             SnapshotData::Local(source) => {
                 let file = file_covering(&*source, meta.last_log_id).await?;
-                let copy = ReceivedFile(self.state.incoming_path());
+                let copy = ReceivedFile(self.state.snapshots().incoming_path());
                 let target = copy.0.clone();
                 runtime::spawn_blocking(move || std::fs::copy(file.path, target)).await??;
-                self.state.install_snapshot(copy.0.clone()).await?
+                self.state.snapshots().install_snapshot(copy.0.clone()).await?
             }
         };
         self.counters.count_snapshot_installed();

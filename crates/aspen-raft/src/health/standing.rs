@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::{Lane, NodeId, PeerRequest, runtime};
 use futures_util::future::join_all;
 use parking_lot::Mutex;

@@ -56,7 +56,9 @@ pub(crate) async fn compare(group: &Group, pace: Pace) -> Result<Verification, W
         }
     });
     join_all(telling).await;
-    if matches!(verdict, Verdict::NotCompared | Verdict::Damaged) && replica.state.is_disputed() {
+    if matches!(verdict, Verdict::NotCompared | Verdict::Damaged)
+        && replica.state.integrity().is_disputed()
+    {
         // The replicas that agree may all be on the wrong side.
         let agreeing = verification.replicas.iter_mut().filter(|it| it.verdict == Verdict::Agrees);
         agreeing.for_each(|check| check.verdict = Verdict::Disputed);
@@ -99,7 +101,7 @@ async fn wait(
     let mut deadline = runtime::now() + REPLICA_PATIENCE;
     let mut obstacle = String::new();
     while matches!(progress, DigestProgress::Expected | DigestProgress::Running) {
-        if replica.is_stopping() && replica.state.damage().is_none() {
+        if replica.is_stopping() && replica.state.integrity().damage().is_none() {
             return DigestProgress::Failed("the leader has stopped".to_owned());
         }
         if runtime::now() >= deadline {

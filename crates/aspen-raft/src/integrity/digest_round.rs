@@ -97,7 +97,7 @@ impl DigestRounds {
         state: &Arc<dyn StateMachine>,
         message: &DigestMessage,
     ) -> DigestProgress {
-        if let Some(reason) = state.damage() {
+        if let Some(reason) = state.integrity().damage() {
             return DigestProgress::Damaged(reason);
         }
         let abandoned_at = runtime::now() + ABANDONED_AFTER;
@@ -163,12 +163,12 @@ impl DigestRounds {
     pub(crate) async fn start(self: &Arc<Self>, id: u64, state: &dyn StateMachine) {
         let index = state.applied().position.map_or(LogIndex::new(0), |position| position.index);
         // At the start, or each short-lived process would repeat a comparison that outlasts it.
-        state.upkeep().inspect(|upkeep| upkeep.note_verified());
-        state.save_upkeep();
+        state.files().upkeep().inspect(|upkeep| upkeep.note_verified());
+        state.files().save_upkeep();
         let resumes = self.with_round(id, |it| it.is_alone && it.pace == Pace::Background);
-        let scan = state.begin_digest().await;
+        let scan = state.integrity().begin_digest().await;
         let scan = if resumes == Some(true) { scan.map(DigestScan::resumable) } else { scan };
-        let copy = state.unconfirmed_copy();
+        let copy = state.integrity().unconfirmed_copy();
         self.with_round(id, |round| (round.progress, round.copy) = (DigestProgress::Running, copy));
         let rounds = Arc::downgrade(self);
         runtime::spawn(async move {
@@ -195,7 +195,9 @@ fn accept_verdict(
     let (is_disputed, confirmed) = match message {
         DigestMessage::Expect { .. } | DigestMessage::Poll { .. } => return,
         DigestMessage::Differs { .. } => {
-            state.mark_damaged(&format!("it differs from the other replicas at index {index}"));
+            state
+                .integrity()
+                .mark_damaged(&format!("it differs from the other replicas at index {index}"));
             (false, None)
         }
         DigestMessage::Confirmed { .. } => (false, copy),
@@ -204,12 +206,12 @@ fn accept_verdict(
     };
     let state = state.clone();
     runtime::spawn(async move {
-        if let Err(error) = state.set_disputed(is_disputed).await {
+        if let Err(error) = state.integrity().set_disputed(is_disputed).await {
             tracing::warn!(%error, "failed to record the result of a comparison");
         }
         if let Some(copy) = confirmed {
             // After a failure the state remains a copy, and is compared again.
-            let _ = state.confirm_copy(copy).await;
+            let _ = state.integrity().confirm_copy(copy).await;
         }
     });
 }

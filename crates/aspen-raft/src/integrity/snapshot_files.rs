@@ -62,7 +62,8 @@ pub(crate) async fn serve(
     if !matches!(message, RepairMessage::IsDisputed) {
         replica.snapshot_files.0.lock().unused = None;
     }
-    let file = replica.state.latest_snapshot().await.map_err(|error| error.to_string())?;
+    let file =
+        replica.state.snapshots().latest_snapshot().await.map_err(|error| error.to_string())?;
     let file = file.and_then(|file| Some((index_of(&file)?, file)));
     match (message, file) {
         (RepairMessage::Prepare { least }, Some((index, file))) if index >= least => {
@@ -80,7 +81,7 @@ pub(crate) async fn serve(
                         as usize
                 ];
                 File::open(file.path)?.read_exact_at(&mut chunk, offset)?;
-                state.check_files()?;
+                state.integrity().check_files()?;
                 Ok(RepairReply::Chunk(chunk.into()))
             };
             match runtime::spawn_blocking(read).await.flatten() {
@@ -88,7 +89,9 @@ pub(crate) async fn serve(
                 Err(error) => discard(replica, &error.to_string()).await,
             }
         }
-        (RepairMessage::IsDisputed, _) => Ok(RepairReply::Disputed(replica.state.is_disputed())),
+        (RepairMessage::IsDisputed, _) => {
+            Ok(RepairReply::Disputed(replica.state.integrity().is_disputed()))
+        }
         (RepairMessage::Discard, _) => discard(replica, "its checksums do not match").await,
         (RepairMessage::Read { .. }, _) => Err("its snapshot was replaced".to_owned()),
     }
@@ -97,7 +100,7 @@ pub(crate) async fn serve(
 /// Removes a damaged file, so that the next request builds another.
 async fn discard(replica: &Replica, reason: &str) -> Result<RepairReply, String> {
     tracing::warn!(group = %replica.group, reason, "discarding a snapshot file");
-    replica.state.remove_snapshots().await.map_err(|error| error.to_string())?;
+    replica.state.snapshots().remove_snapshots().await.map_err(|error| error.to_string())?;
     Err(format!("its snapshot file was damaged: {reason}"))
 }
 
@@ -111,7 +114,13 @@ fn build(replica: &Arc<Replica>, least: LogIndex) -> Result<(), String> {
     if !std::mem::replace(&mut file_use.is_building, true) {
         let replica = replica.clone();
         runtime::spawn(async move {
-            let failure = replica.state.build_snapshot().await.err().map(|error| error.to_string());
+            let failure = replica
+                .state
+                .snapshots()
+                .build_snapshot()
+                .await
+                .err()
+                .map(|error| error.to_string());
             *replica.snapshot_files.0.lock() = FileUse { failure, ..FileUse::default() };
         });
     }
@@ -121,7 +130,7 @@ fn build(replica: &Arc<Replica>, least: LogIndex) -> Result<(), String> {
 /// Removes the snapshot file once nobody has needed it for a while. To be called periodically.
 /// The first call removes what an earlier process has left, since this one may be as short.
 pub(crate) async fn remove_unused(replica: &Replica, is_first: bool) {
-    let Ok(Some(file)) = replica.state.latest_snapshot().await else { return };
+    let Ok(Some(file)) = replica.state.snapshots().latest_snapshot().await else { return };
     let is_sent = replica.retained_log.covered_by_all(&replica.metrics()).is_some();
     let (now, index) = (runtime::now(), index_of(&file));
     let since = {
@@ -130,7 +139,7 @@ pub(crate) async fn remove_unused(replica: &Replica, is_first: bool) {
         unused.get_or_insert((index, now)).1
     };
     if ((is_first && !is_sent) || now.saturating_duration_since(since) >= UNUSED_KEPT)
-        && let Err(error) = replica.state.remove_snapshots().await
+        && let Err(error) = replica.state.snapshots().remove_snapshots().await
     {
         tracing::warn!(group = %replica.group, %error, "failed to remove an unused snapshot");
     }

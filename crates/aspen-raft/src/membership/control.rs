@@ -122,7 +122,7 @@ impl ClusterController for RaftHost {
 
     async fn trigger_snapshot(&self, group: GroupId) -> Result<(), ControlError> {
         let group = self.leading(group)?;
-        let built = group.state().build_snapshot().await;
+        let built = group.state().snapshots().build_snapshot().await;
         built.map_err(|error| ControlError::Unavailable(error.to_string()))?;
         let shortened = shorten_log(&group.replica).await;
         shortened.map_err(|error| ControlError::Unavailable(error.to_string()))

@@ -226,7 +226,10 @@ async fn transfer(
 async fn begin_snapshot(group: &Group, from: NodeId, begin: SnapshotBegin) -> HandlerResult<()> {
     let replica = &group.replica;
     check_sender(&begin.vote.into(), from, replica.node).map_err(malformed)?;
-    group.snapshots.begin(begin, replica.state.incoming_path(), replica.known_commit()).await
+    group
+        .snapshots
+        .begin(begin, replica.state.snapshots().incoming_path(), replica.known_commit())
+        .await
 }
 
 async fn install(group: &Group, from: NodeId, finish: SnapshotFinish) -> HandlerResult<WireVote> {

@@ -153,7 +153,7 @@ impl SnapshotSender {
 }
 
 fn check_undisputed(state: &dyn StateMachine) -> SendResult<()> {
-    if state.is_disputed() {
+    if state.integrity().is_disputed() {
         return Err(storage_error("the group is disputed, and the receiver may be correct"));
     }
     Ok(())
@@ -172,7 +172,7 @@ async fn valid_file(
         Ok(_) => Ok(file),
         Err(error) => {
             tracing::warn!(%error, "rebuilding a snapshot file");
-            state.build_snapshot().await
+            state.snapshots().build_snapshot().await
         }
     }
 }

@@ -83,7 +83,7 @@ fn save_upkeep_if_due(replica: &Replica, ticks: u64) {
     let is_due = ticks.is_power_of_two() || ticks % SAVE_TICKS == SAVE_TICKS - 1;
     let (upkeep, horizon) = (replica.upkeep(), replica.state.horizon());
     if is_due && (upkeep.has_samples_above(horizon) || upkeep.scan_position().is_some()) {
-        replica.state.save_upkeep();
+        replica.state.files().save_upkeep();
     }
 }
 

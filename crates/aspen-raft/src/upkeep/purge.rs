@@ -41,7 +41,7 @@ pub(crate) async fn keep_log_short(replica: &Replica) -> Result<(), PurgeError> 
     let kept = replica.options.log_bytes_kept.min(replica.vitals.space.log_bytes_max() / 8);
     let is_half_full = len_bytes > retained_bytes_max(replica) / 2;
     replica.retained_log.is_half_full.store(is_half_full, Relaxed);
-    if len_bytes <= kept || replica.state.is_disputed() {
+    if len_bytes <= kept || replica.state.integrity().is_disputed() {
         return Ok(());
     }
     let mut target = purge_target(replica).and_then(|target| limit_to_unneeded(replica, target));
@@ -130,7 +130,7 @@ fn give_up_on_members(replica: &Replica, upto: LogIndex) {
 /// Makes everything applied durable and purges the log up to there.
 pub(crate) async fn shorten_log(replica: &Replica) -> Result<(), PurgeError> {
     match replica.state.applied().position {
-        Some(_) if replica.state.is_disputed() => Err(PurgeError::Disputed),
+        Some(_) if replica.state.integrity().is_disputed() => Err(PurgeError::Disputed),
         Some(position) => {
             cover(replica, position.index).await?;
             purge(replica, position.index).await
@@ -153,7 +153,7 @@ async fn cover(replica: &Replica, upto: LogIndex) -> Result<(), PurgeError> {
     }
     // A flush into a removed file succeeds, but does not survive a crash.
     let state = replica.state.clone();
-    let in_place = runtime::spawn_blocking(move || state.check_files()).await.flatten();
+    let in_place = runtime::spawn_blocking(move || state.integrity().check_files()).await.flatten();
     in_place.map_err(|error| StateError::Io(error.to_string()))?;
     Ok(())
 }

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::memory::Permit;
 use aspen_core::runtime::Instant;
+use aspen_core::runtime::memory::Permit;
 use aspen_core::{GroupId, NotLeader, Rejection, Reply, WriteError, WriteFailure, runtime};
 use aspen_storage::state::apply::log_batch::EntrySection;
 use futures_util::FutureExt;

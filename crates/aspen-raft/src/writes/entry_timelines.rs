@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::trace::{Stage, Timeline};
+use aspen_core::runtime::trace::{Stage, Timeline};
 use openraft::EntryPayload;
 use parking_lot::Mutex;
 

@@ -8,8 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::memory::{Budget, Permit};
-use aspen_core::trace::{Stage, Timeline};
+use aspen_core::runtime::memory::{Budget, Permit};
+use aspen_core::runtime::trace::{Stage, Timeline};
 use aspen_core::{Proposal, ProposalBatch, Reply, WriteError, WriteFailure, runtime};
 use aspen_storage::state::apply::log_batch;
 use futures_util::future::join_all;

@@ -1,8 +1,8 @@
 //! Proposals that wait for a log entry, and the bytes that they add to it.
 
-use aspen_core::memory::Permit;
+use aspen_core::runtime::memory::Permit;
+use aspen_core::runtime::trace::Timeline;
 use aspen_core::runtime::{self, Instant};
-use aspen_core::trace::Timeline;
 use aspen_core::{Command, CommitStep, Proposal, Transaction, codec};
 use tokio::sync::oneshot;
 

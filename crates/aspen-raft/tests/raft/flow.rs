@@ -223,7 +223,7 @@ async fn a_follower_that_was_away_for_long_needs_one_snapshot() {
     let trio = Trio::with_short_log(1_000).await;
     trio.write_without_follower(14).await;
     assert!(trio.leader().metrics().purged > trio.cluster.end(trio.follower));
-    assert_eq!(trio.leader().state().latest_snapshot().await.unwrap(), None);
+    assert_eq!(trio.leader().state().snapshots().latest_snapshot().await.unwrap(), None);
     trio.cluster.network.set_delay_of(SNAPSHOT_CHUNK, Duration::from_secs(4));
     let caught_up = async {
         while trio.follower_lag_entries() >= 10 {

@@ -76,7 +76,7 @@ async fn a_load_from_the_reserve_starts_the_ttl_clock_for_an_aged_ttl() {
     let (group, command) =
         (cluster.group(1), InternalCommand::UseLeaseReserve(Command::Load(step)));
     group.propose_one(command.into()).await.unwrap();
-    let leases = group.state().leases().await.unwrap();
+    let leases = group.state().leases().all().await.unwrap();
     assert!(leases.iter().any(|(lease, _)| *lease == LeaseId::TTL_CLOCK), "{leases:?}");
 }
 

@@ -239,7 +239,15 @@ async fn many_leases_end_together() {
         write(&group, command(Command::Transaction(transaction))).await.unwrap();
     }
     let empty = runtime::timeout(PATIENCE, async {
-        while group.state().leases().await.unwrap().iter().any(|it| it.0 != LeaseId::TTL_CLOCK) {
+        while group
+            .state()
+            .leases()
+            .all()
+            .await
+            .unwrap()
+            .iter()
+            .any(|it| it.0 != LeaseId::TTL_CLOCK)
+        {
             runtime::sleep(Duration::from_millis(20)).await;
         }
     });

@@ -219,7 +219,7 @@ impl LeaderSnapshot {
             };
             state.apply(vec![aspen_storage::Entry { position, payload }]).await.unwrap();
         }
-        let file = state.build_snapshot().await.unwrap();
+        let file = state.snapshots().build_snapshot().await.unwrap();
         snapshot.bytes = std::fs::read(file.path).unwrap().into();
         snapshot
     }

@@ -90,7 +90,7 @@ async fn a_chunk_damaged_on_its_way_is_sent_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_damaged_on_the_leaders_disk_is_built_again() {
     let (mut cluster, leader, lagging) = one_lagging().await;
-    let file = cluster.group(leader).state().latest_snapshot().await.unwrap().unwrap();
+    let file = cluster.group(leader).state().snapshots().latest_snapshot().await.unwrap().unwrap();
     let mut bytes = std::fs::read(&file.path).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
@@ -268,7 +268,7 @@ async fn dispute_during(kind: u8) {
     cluster.network.intercept(move |envelope| {
         if envelope.kind == kind {
             let handle = tokio::runtime::Handle::current();
-            tokio::task::block_in_place(|| handle.block_on(disputed.set_disputed(true))).unwrap();
+            tokio::task::block_in_place(|| handle.block_on(disputed.integrity().set_disputed(true))).unwrap();
             let _ = sender.try_send(());
         }
         Verdict::Deliver
@@ -278,10 +278,10 @@ async fn dispute_during(kind: u8) {
     // Long enough for the transfer to finish, if it were allowed to.
     runtime::sleep(Duration::from_millis(500)).await;
     assert_eq!(cluster.network.sent(SNAPSHOT_FINISH), u64::from(kind == SNAPSHOT_FINISH));
-    assert_eq!(cluster.group(3).state().unconfirmed_copy(), None);
+    assert_eq!(cluster.group(3).state().integrity().unconfirmed_copy(), None);
 
     cluster.network.stop_intercepting();
-    state.set_disputed(false).await.unwrap();
+    state.integrity().set_disputed(false).await.unwrap();
     wait_converged(&cluster, 3).await;
 }
 

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_core::runtime::{self, watch};
-use aspen_core::{
-    Access, Key, LeaseId, LockHeld, ReadConflict, ReadReply, Reply, Revision, ScanPage,
-    ScanRequest, Validation,
+use aspen_core::{Key, ReadReply, Reply, Revision, ScanPage, ScanRequest};
+use aspen_storage::state::{
+    DigestScan, StateFiles, StateIntegrity, StateLeases, StateLocks, StateSize, StateSnapshots,
+    WriteDelays,
 };
-use aspen_storage::state::{DigestScan, StateSize, WriteDelays};
 use aspen_storage::{
-    AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
-    MemoryStateMachine, SnapshotFile, StateError, StateMachine,
+    AppliedState, Changes, ChangesRequest, Entry, EntryPayload, MemoryStateMachine, SnapshotFile,
+    StateError, StateMachine,
 };
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -87,28 +87,8 @@ impl StateMachine for StateDouble {
         self.state.apply(entries).await
     }
 
-    fn write_delays(&self) -> WriteDelays {
-        *self.delays.lock()
-    }
-
     fn size(&self) -> StateSize {
         *self.size.lock()
-    }
-
-    fn lease_feed(&self) -> &LeaseFeed {
-        self.state.lease_feed()
-    }
-
-    async fn leases(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
-        self.state.leases().await
-    }
-
-    async fn leased(
-        &self,
-        lease: LeaseId,
-        keys_max: usize,
-    ) -> Result<Option<LeasedKeys>, StateError> {
-        self.state.leased(lease, keys_max).await
     }
 
     async fn read(
@@ -124,34 +104,6 @@ impl StateMachine for StateDouble {
         at: Option<Revision>,
     ) -> Result<ScanPage, StateError> {
         self.state.scan(request, at).await
-    }
-
-    fn lock_on(
-        &self,
-        accesses: &mut dyn Iterator<Item = Access>,
-        prepares: u64,
-    ) -> Option<LockHeld> {
-        self.state.lock_on(accesses, prepares)
-    }
-
-    fn prepares(&self) -> u64 {
-        self.state.prepares()
-    }
-
-    fn prepared_transactions(&self) -> usize {
-        self.state.prepared_transactions()
-    }
-
-    fn held_transactions(&self) -> Vec<LockHeld> {
-        self.state.held_transactions()
-    }
-
-    async fn validate(
-        &self,
-        reads: Vec<ReadConflict>,
-        prepares: u64,
-    ) -> Result<Validation, StateError> {
-        self.state.validate(reads, prepares).await
     }
 
     async fn sql(
@@ -181,38 +133,70 @@ impl StateMachine for StateDouble {
         self.flushed.lock().clone()
     }
 
+    async fn close(&self) -> Result<(), StateError> {
+        self.state.close().await
+    }
+
+    fn locks(&self) -> &dyn StateLocks {
+        self.state.locks()
+    }
+
+    fn leases(&self) -> &dyn StateLeases {
+        self.state.leases()
+    }
+
+    fn snapshots(&self) -> &dyn StateSnapshots {
+        self
+    }
+
+    fn integrity(&self) -> &dyn StateIntegrity {
+        self
+    }
+
+    fn files(&self) -> &dyn StateFiles {
+        self
+    }
+}
+
+#[async_trait]
+impl StateSnapshots for StateDouble {
     async fn build_snapshot(&self) -> Result<SnapshotFile, StateError> {
         self.flush().await?;
-        self.state.build_snapshot().await
+        self.state.snapshots().build_snapshot().await
     }
 
     async fn latest_snapshot(&self) -> Result<Option<SnapshotFile>, StateError> {
-        self.state.latest_snapshot().await
-    }
-
-    async fn begin_digest(&self) -> Result<DigestScan, StateError> {
-        let _flusher = self.flusher.lock().await;
-        self.state.begin_digest().await
+        self.state.snapshots().latest_snapshot().await
     }
 
     fn incoming_path(&self) -> PathBuf {
-        self.state.incoming_path()
+        self.state.snapshots().incoming_path()
     }
 
     async fn install_snapshot(&self, path: PathBuf) -> Result<AppliedState, StateError> {
         self.room()?;
-        self.state.install_snapshot(path).await
+        self.state.snapshots().install_snapshot(path).await
+    }
+}
+
+#[async_trait]
+impl StateIntegrity for StateDouble {
+    async fn begin_digest(&self) -> Result<DigestScan, StateError> {
+        let _flusher = self.flusher.lock().await;
+        self.state.integrity().begin_digest().await
     }
 
     async fn check_integrity(&self) -> Result<Vec<String>, StateError> {
-        self.state.check_integrity().await
+        self.state.integrity().check_integrity().await
+    }
+}
+
+impl StateFiles for StateDouble {
+    fn write_delays(&self) -> WriteDelays {
+        *self.delays.lock()
     }
 
     fn head_bytes(&self) -> usize {
-        self.state.head_bytes()
-    }
-
-    async fn close(&self) -> Result<(), StateError> {
-        self.state.close().await
+        self.state.files().head_bytes()
     }
 }

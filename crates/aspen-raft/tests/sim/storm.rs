@@ -247,7 +247,8 @@ async fn contents(cluster: &Cluster, id: u64) -> Result<String, String> {
         request.consistency = Consistency::Stale;
         let page = group.scan(request).await.map_err(|error| error.to_string())?;
         group.state().flush().await.map_err(|error| error.to_string())?;
-        let faults = group.state().check_integrity().await.map_err(|error| error.to_string())?;
+        let faults =
+            group.state().integrity().check_integrity().await.map_err(|error| error.to_string())?;
         match faults.is_empty() {
             true => Ok(format!("{page:?}")),
             false => Err(format!("node {id}: {faults:?}")),

@@ -82,19 +82,19 @@ impl IndexInfo<'_> {
     }
 
     /// Returns whether the order only serves `GROUP BY` or `DISTINCT`.
-    pub fn is_grouping(&self) -> bool {
+    pub(crate) fn is_grouping(&self) -> bool {
         matches!(unsafe { ffi::sqlite3_vtab_distinct(self.0) }, 1 | 2)
     }
 
     /// Returns whether the query requires `column IS NOT NULL`.
-    pub fn excludes_null(&self, column: c_int) -> bool {
+    pub(crate) fn excludes_null(&self, column: c_int) -> bool {
         let all = unsafe { items((*self.0).aConstraint, (*self.0).nConstraint) };
         let mut own = all.iter().filter(|it| it.usable != 0 && it.iColumn == column);
         own.any(|it| c_int::from(it.op) == ffi::SQLITE_INDEX_CONSTRAINT_ISNOTNULL)
     }
 
     /// Returns whether the query may read one of the first 63 columns.
-    pub fn uses_column(&self, column: c_int) -> bool {
+    pub(crate) fn uses_column(&self, column: c_int) -> bool {
         unsafe { (*self.0).colUsed & (1 << column) != 0 }
     }
 
@@ -122,7 +122,7 @@ impl IndexInfo<'_> {
     }
 
     /// Promises that a search finds at most one row.
-    pub fn set_unique(&mut self) {
+    pub(crate) fn set_unique(&mut self) {
         unsafe { (*self.0).idxFlags = ffi::SQLITE_INDEX_SCAN_UNIQUE };
     }
 

@@ -113,6 +113,11 @@ impl Deref for LeaseTable {
 }
 
 impl LeaseTable {
+    /// Returns whether there is a private lease, or a mark in their range of ids.
+    pub(crate) fn has_private(&self) -> bool {
+        self.keys().next_back().is_some_and(|lease| lease.is_private())
+    }
+
     /// The table of a group after `grants` grants, before its keys are counted.
     pub fn load(grants: u64, leases: impl IntoIterator<Item = (LeaseId, LeaseTerms)>) -> Self {
         let granted = leases.into_iter().map(|(lease, terms)| (lease, Lease { terms, keys: 0 }));

@@ -122,7 +122,7 @@ impl LockTable {
     }
 
     /// Adds a transaction's commit record.
-    pub fn keep_record(&mut self, id: TransactionId, record: Arc<CommitRecord>) {
+    pub(crate) fn keep_record(&mut self, id: TransactionId, record: Arc<CommitRecord>) {
         self.remove(id);
         self.records.insert(id, record);
     }
@@ -204,7 +204,7 @@ impl LockTable {
     ///
     /// # Errors
     /// Names the holder.
-    pub fn check_first(
+    pub(crate) fn check_first(
         &self,
         prepares: u64,
         accesses: impl IntoIterator<Item = Access>,

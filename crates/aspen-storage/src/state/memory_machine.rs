@@ -20,7 +20,8 @@ use super::apply::{self, apply_batch, log_batch};
 use super::sqlite::Versions;
 use super::{
     AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
-    MemorySql, SnapshotFile, StateError, StateMachine, Tables, Version,
+    MemorySql, SnapshotFile, StateError, StateFiles, StateIntegrity, StateLeases, StateLocks,
+    StateMachine, StateSnapshots, Tables, Version,
 };
 
 /// A [`StateMachine`] over [`MemoryTables`](super::MemoryTables).
@@ -132,6 +133,72 @@ impl StateMachine for MemoryStateMachine {
         self.handle.state()?.tables.scan(&request, at)
     }
 
+    fn is_restoring_whole(&self) -> bool {
+        self.handle.peek().tables.group().leases.is_restoring_whole()
+    }
+
+    fn resize_number(&self) -> Option<u64> {
+        self.handle.peek().tables.group().leases.resize_number()
+    }
+
+    async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
+        request.validate()?;
+        let handle = self.handle.clone();
+        let copy = move || {
+            let tables = &handle.state()?.tables;
+            let each = |(key, versions): (&Key, &Vec<Version>)| {
+                versions.iter().map(|version| (key.clone(), version.clone())).collect::<Vec<_>>()
+            };
+            let (revision, horizon) = (tables.group().revision, tables.group().horizon);
+            Ok(Versions { revision, horizon, versions: tables.versions().flat_map(each).collect() })
+        };
+        self.sql.answer_over(request, copy).await
+    }
+
+    async fn changes(&self, request: ChangesRequest) -> Result<Changes, StateError> {
+        self.handle.state()?.tables.changes(&request)
+    }
+
+    fn revisions(&self) -> watch::Receiver<Revision> {
+        self.handle.revisions()
+    }
+
+    async fn flush(&self) -> Result<AppliedState, StateError> {
+        Ok(self.handle.state()?.applied.clone())
+    }
+
+    fn flushed(&self) -> AppliedState {
+        self.applied()
+    }
+
+    async fn close(&self) -> Result<(), StateError> {
+        self.handle.close();
+        Ok(())
+    }
+
+    fn locks(&self) -> &dyn StateLocks {
+        self
+    }
+
+    fn leases(&self) -> &dyn StateLeases {
+        self
+    }
+
+    fn snapshots(&self) -> &dyn StateSnapshots {
+        self
+    }
+
+    fn integrity(&self) -> &dyn StateIntegrity {
+        self
+    }
+
+    fn files(&self) -> &dyn StateFiles {
+        self
+    }
+}
+
+#[async_trait]
+impl StateLocks for MemoryStateMachine {
     fn lock_on(
         &self,
         accesses: &mut dyn Iterator<Item = Access>,
@@ -141,12 +208,10 @@ impl StateMachine for MemoryStateMachine {
         state.tables.group().transactions.locks().check_first(prepares, accesses).err()
     }
 
-    fn is_restoring_whole(&self) -> bool {
-        self.handle.peek().tables.group().leases.is_restoring_whole()
-    }
-
-    fn resize_number(&self) -> Option<u64> {
-        self.handle.peek().tables.group().leases.resize_number()
+    fn clean_revision(&self, accesses: &[Access]) -> Result<Revision, LockHeld> {
+        let state = self.handle.peek();
+        let group = state.tables.group();
+        group.transactions.locks().check(accesses.iter().cloned()).map(|()| group.revision)
     }
 
     fn prepares(&self) -> u64 {
@@ -155,10 +220,6 @@ impl StateMachine for MemoryStateMachine {
 
     fn prepared_transactions(&self) -> usize {
         self.handle.peek().tables.group().transactions.locks().len()
-    }
-
-    fn pinning_leases(&self) -> Vec<LeaseId> {
-        self.handle.peek().tables.group().pins.iter().map(|(_, lease)| lease).collect()
     }
 
     fn held_transactions(&self) -> Vec<LockHeld> {
@@ -184,34 +245,23 @@ impl StateMachine for MemoryStateMachine {
     async fn parts(&self, request: PartsRequest) -> Result<PartsReply, StateError> {
         self.handle.state()?.tables.group().transactions.list_parts(&request)
     }
+}
 
-    async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
-        request.validate()?;
-        let handle = self.handle.clone();
-        let copy = move || {
-            let tables = &handle.state()?.tables;
-            let each = |(key, versions): (&Key, &Vec<Version>)| {
-                versions.iter().map(|version| (key.clone(), version.clone())).collect::<Vec<_>>()
-            };
-            let (revision, horizon) = (tables.group().revision, tables.group().horizon);
-            Ok(Versions { revision, horizon, versions: tables.versions().flat_map(each).collect() })
-        };
-        self.sql.answer_over(request, copy).await
-    }
-
-    async fn changes(&self, request: ChangesRequest) -> Result<Changes, StateError> {
-        self.handle.state()?.tables.changes(&request)
-    }
-
-    fn revisions(&self) -> watch::Receiver<Revision> {
-        self.handle.revisions()
+#[async_trait]
+impl StateLeases for MemoryStateMachine {
+    fn pinning_leases(&self) -> Vec<LeaseId> {
+        self.handle.peek().tables.group().pins.iter().map(|(_, lease)| lease).collect()
     }
 
     fn lease_feed(&self) -> &LeaseFeed {
         &self.leases
     }
 
-    async fn leases(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
+    fn has_private(&self) -> bool {
+        self.handle.peek().tables.group().leases.has_private()
+    }
+
+    async fn all(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
         let state = self.handle.state()?;
         Ok(state.tables.group().leases.iter().map(|(lease, it)| (*lease, it.terms)).collect())
     }
@@ -232,15 +282,10 @@ impl StateMachine for MemoryStateMachine {
         let keys = state.tables.leased(lease, keys_max)?;
         Ok(Some(LeasedKeys { count: granted.keys, keys }))
     }
+}
 
-    async fn flush(&self) -> Result<AppliedState, StateError> {
-        Ok(self.handle.state()?.applied.clone())
-    }
-
-    fn flushed(&self) -> AppliedState {
-        self.applied()
-    }
-
+#[async_trait]
+impl StateSnapshots for MemoryStateMachine {
     async fn build_snapshot(&self) -> Result<SnapshotFile, StateError> {
         self.blocking(snapshot::build).await
     }
@@ -258,20 +303,16 @@ impl StateMachine for MemoryStateMachine {
         self.leases.replaced();
         installed
     }
+}
 
+#[async_trait]
+impl StateIntegrity for MemoryStateMachine {
     async fn check_integrity(&self) -> Result<Vec<String>, StateError> {
         Ok(self.handle.state()?.tables.check_integrity())
     }
-
-    fn head_bytes(&self) -> usize {
-        0
-    }
-
-    async fn close(&self) -> Result<(), StateError> {
-        self.handle.close();
-        Ok(())
-    }
 }
+
+impl StateFiles for MemoryStateMachine {}
 
 #[cfg(test)]
 mod tests;

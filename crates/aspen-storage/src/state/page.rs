@@ -37,7 +37,7 @@ impl PageBuilder {
     }
 
     /// Whether values matter; when not, keys may be pushed with an empty value instead.
-    pub fn wants_values(&self) -> bool {
+    pub(crate) fn wants_values(&self) -> bool {
         self.projection == Projection::Full
     }
 
@@ -52,7 +52,7 @@ impl PageBuilder {
     }
 
     /// How many more keys to fetch at most: those that fit, and the one that shows there are more.
-    pub fn keys_wanted(&self) -> usize {
+    pub(crate) fn keys_wanted(&self) -> usize {
         match self.is_count() {
             true => usize::MAX,
             false => self.limit.saturating_sub(self.entries.len()) + 1,

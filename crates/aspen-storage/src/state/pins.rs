@@ -46,7 +46,7 @@ impl PinTable {
 
     /// Whether any revision of `[from, until)` is pinned: whether a version that was the newest
     /// from one to the other has a reader.
-    pub fn any_in(&self, from: Revision, until: Revision) -> bool {
+    pub(crate) fn any_in(&self, from: Revision, until: Revision) -> bool {
         let lowest = LeaseId::new(0);
         from < until && self.pins.range((from, lowest)..(until, lowest)).next().is_some()
     }

@@ -19,7 +19,7 @@ pub struct Session {
     /// Results of writes that the client may still retry.
     pub results: BTreeMap<u64, Reply>,
     /// What `results` count against the session's limit, in bytes.
-    pub results_bytes: u64,
+    pub(crate) results_bytes: u64,
 }
 
 /// The open sessions by client; it dereferences to that map. What follows from them (the order of
@@ -94,7 +94,7 @@ impl Sessions {
     }
 
     /// What the results of all sessions count, in bytes.
-    pub fn results_bytes(&self) -> u64 {
+    pub(crate) fn results_bytes(&self) -> u64 {
         self.usage(None).results_bytes
     }
 

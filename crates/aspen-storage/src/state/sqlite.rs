@@ -59,7 +59,7 @@ pub use disk::format::StateFormat;
 pub use disk::integrity::{check_dir, check_state, clear_passed_damage, is_disputed};
 pub use disk::stored_position::{StoredPosition, index_in_files, stored_position, stored_revision};
 pub use memtable::limits::MemoryLimits;
-pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions};
+pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, StateOptions};
 pub use query::MemorySql;
 pub(crate) use query::Versions;
 pub use rebuild::StateRebuild;

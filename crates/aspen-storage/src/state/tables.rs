@@ -41,7 +41,7 @@ impl Version {
     }
 
     /// The version as its readers see it; `None` for a deletion.
-    pub fn to_key_value(&self, key: &Key) -> Option<KeyValue> {
+    pub(crate) fn to_key_value(&self, key: &Key) -> Option<KeyValue> {
         self.live.as_ref().map(|live| KeyValue {
             key: key.clone(),
             value: live.value.clone(),

@@ -114,7 +114,7 @@ impl TransactionTable {
     }
 
     /// The same table with a list of parts.
-    pub fn with_parts(self, parts: PartTable) -> Self {
+    pub(crate) fn with_parts(self, parts: PartTable) -> Self {
         Self { parts, ..self }
     }
 

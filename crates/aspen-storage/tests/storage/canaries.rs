@@ -1,17 +1,17 @@
 //! Planted faults, each of which the comparison with the model must find.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use aspen_core::runtime::watch;
 use aspen_core::{
-    Access, AtomicOperation, Command, CommitStep, GroupId, Key, LeaseId, LockHeld, Operation,
-    Proposal, ProposalBatch, ReadConflict, ReadReply, Reply, Revision, ScanPage, ScanRequest,
-    Validation, codec,
+    AtomicOperation, Command, CommitStep, GroupId, Key, LeaseId, ReadConflict, Operation, Proposal, ProposalBatch,
+    ReadReply, Reply, Revision, ScanPage, ScanRequest, codec,
 };
+use aspen_storage::state::{StateFiles, StateIntegrity, StateLeases, StateLocks, StateSnapshots};
 use aspen_storage::{
-    AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
-    MemoryStateMachine, SnapshotFile, StateError, StateMachine,
+    AppliedState, Changes, ChangesRequest, Entry, EntryPayload, MemoryStateMachine, StateError,
+    StateMachine,
 };
 use async_trait::async_trait;
 
@@ -83,34 +83,6 @@ impl<F: Fault> StateMachine for Faulty<F> {
         self.machine.scan(request, at).await
     }
 
-    fn lock_on(
-        &self,
-        accesses: &mut dyn Iterator<Item = Access>,
-        prepares: u64,
-    ) -> Option<LockHeld> {
-        self.machine.lock_on(accesses, prepares)
-    }
-
-    fn prepares(&self) -> u64 {
-        self.machine.prepares()
-    }
-
-    fn prepared_transactions(&self) -> usize {
-        self.machine.prepared_transactions()
-    }
-
-    fn held_transactions(&self) -> Vec<LockHeld> {
-        self.machine.held_transactions()
-    }
-
-    async fn validate(
-        &self,
-        reads: Vec<ReadConflict>,
-        prepares: u64,
-    ) -> Result<Validation, StateError> {
-        self.machine.validate(reads, prepares).await
-    }
-
     async fn sql(
         &self,
         request: aspen_core::SqlRequest,
@@ -126,22 +98,6 @@ impl<F: Fault> StateMachine for Faulty<F> {
         self.machine.revisions()
     }
 
-    fn lease_feed(&self) -> &LeaseFeed {
-        self.machine.lease_feed()
-    }
-
-    async fn leases(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
-        self.machine.leases().await
-    }
-
-    async fn leased(
-        &self,
-        lease: LeaseId,
-        keys_max: usize,
-    ) -> Result<Option<LeasedKeys>, StateError> {
-        self.machine.leased(lease, keys_max).await
-    }
-
     async fn flush(&self) -> Result<AppliedState, StateError> {
         self.machine.flush().await
     }
@@ -150,32 +106,28 @@ impl<F: Fault> StateMachine for Faulty<F> {
         self.machine.flushed()
     }
 
-    async fn build_snapshot(&self) -> Result<SnapshotFile, StateError> {
-        self.machine.build_snapshot().await
-    }
-
-    async fn latest_snapshot(&self) -> Result<Option<SnapshotFile>, StateError> {
-        self.machine.latest_snapshot().await
-    }
-
-    fn incoming_path(&self) -> PathBuf {
-        self.machine.incoming_path()
-    }
-
-    async fn install_snapshot(&self, path: PathBuf) -> Result<AppliedState, StateError> {
-        self.machine.install_snapshot(path).await
-    }
-
-    async fn check_integrity(&self) -> Result<Vec<String>, StateError> {
-        self.machine.check_integrity().await
-    }
-
-    fn head_bytes(&self) -> usize {
-        self.machine.head_bytes()
-    }
-
     async fn close(&self) -> Result<(), StateError> {
         self.machine.close().await
+    }
+
+    fn locks(&self) -> &dyn StateLocks {
+        self.machine.locks()
+    }
+
+    fn leases(&self) -> &dyn StateLeases {
+        self.machine.leases()
+    }
+
+    fn snapshots(&self) -> &dyn StateSnapshots {
+        self.machine.snapshots()
+    }
+
+    fn integrity(&self) -> &dyn StateIntegrity {
+        self.machine.integrity()
+    }
+
+    fn files(&self) -> &dyn StateFiles {
+        self.machine.files()
     }
 }
 

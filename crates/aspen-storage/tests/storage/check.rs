@@ -52,7 +52,7 @@ pub(crate) fn run<S: Subject>(steps: &[Step], scans: &[PlannedScan]) -> Vec<Repl
             }
         }
         run.check_sql().await;
-        let faults = run.subject.machine().check_integrity().await.unwrap();
+        let faults = run.subject.machine().integrity().check_integrity().await.unwrap();
         assert_eq!(faults, Vec::<String>::new());
         run.subject.machine().close().await.unwrap();
         run.replies.into_iter().flatten().collect()
@@ -163,12 +163,12 @@ impl<S: Subject> Run<S> {
     }
 
     async fn move_by_snapshot(&mut self) {
-        let built = self.subject.machine().build_snapshot().await.unwrap();
+        let built = self.subject.machine().snapshots().build_snapshot().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
         let target = S::create(dir.path());
-        let incoming = target.machine().incoming_path();
+        let incoming = target.machine().snapshots().incoming_path();
         std::fs::copy(&built.path, &incoming).unwrap();
-        let installed = target.machine().install_snapshot(incoming).await.unwrap();
+        let installed = target.machine().snapshots().install_snapshot(incoming).await.unwrap();
         assert_eq!(installed, built.applied);
         assert_eq!(installed, self.subject.machine().applied());
         self.subject.machine().close().await.unwrap();
@@ -204,14 +204,16 @@ impl<S: Subject> Run<S> {
     /// Compares the holders of locks, and the validation of reads.
     async fn check_locks(&self, number: usize) {
         let (machine, store) = (self.subject.machine(), &self.model.store);
-        assert_eq!(machine.prepared_transactions(), store.prepared_transactions());
-        assert_eq!(machine.held_transactions(), store.held_transactions());
+        assert_eq!(machine.locks().prepared_transactions(), store.prepared_transactions());
+        assert_eq!(machine.locks().held_transactions(), store.held_transactions());
         let keys: Vec<Key> = (0..KEYS.len()).map(key).collect();
         let ranges = keys.iter().map(|key| KeyRange::prefix(key.clone().into_bytes()));
         let ranges: Vec<KeyRange> = ranges.chain([KeyRange::all()]).collect();
         let on_keys = keys.iter().flat_map(|key| [Access::read(key), Access::write(key)]);
         for access in on_keys.chain(ranges.iter().map(Access::read_range)) {
-            let held = machine.lock_on(&mut std::iter::once(access.clone()), machine.prepares());
+            let held = machine
+                .locks()
+                .lock_on(&mut std::iter::once(access.clone()), machine.locks().prepares());
             assert_eq!(held, store.lock_on(&access), "{access:?}");
         }
         let back = RelativeRevision::Back(number as u64 % 5);
@@ -223,7 +225,7 @@ impl<S: Subject> Run<S> {
             let reads = vec![self.model.conflict(&planned).await];
             let expected = store.validate_reads(&reads);
             assert_eq!(
-                machine.validate(reads, machine.prepares()).await.unwrap(),
+                machine.locks().validate(reads, machine.locks().prepares()).await.unwrap(),
                 expected,
                 "{planned:?}"
             );
@@ -238,14 +240,18 @@ impl<S: Subject> Run<S> {
             (granted.lease, LeaseTerms { grant: granted.grant, ttl_ms: *ttl_ms })
         };
         let granted: Vec<_> = expected.iter().map(terms).collect();
-        assert_eq!(machine.leases().await.unwrap(), granted);
+        assert_eq!(machine.leases().all().await.unwrap(), granted);
         let entries = self.model.store.entries_at(self.model.store.revision()).unwrap();
         let none = LeaseId::new(99);
         for (lease, _) in granted.into_iter().chain([(none, LeaseTerms::default())]) {
             let keys = entries.iter().filter(|entry| entry.lease == Some(lease));
             let keys: Vec<Key> = keys.map(|entry| entry.key.clone()).collect();
             let expected = (lease != none).then_some(LeasedKeys { count: keys.len(), keys });
-            assert_eq!(machine.leased(lease, KEYS.len()).await.unwrap(), expected, "{lease}");
+            assert_eq!(
+                machine.leases().leased(lease, KEYS.len()).await.unwrap(),
+                expected,
+                "{lease}"
+            );
         }
     }
 

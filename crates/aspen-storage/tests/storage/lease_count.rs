@@ -25,7 +25,7 @@ async fn count<S: Subject>() -> usize {
     let entry = Entry { position, payload: EntryPayload::Batch(payload) };
     subject.machine().apply(vec![entry]).await.unwrap();
     let scope = [KeyRange::prefix("a/")].into_iter().collect();
-    subject.machine().count_leases(owner, scope, 0).await.unwrap()
+    subject.machine().leases().count_leases(owner, scope, 0).await.unwrap()
 }
 
 #[tokio::test]

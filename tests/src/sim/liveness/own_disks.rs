@@ -194,7 +194,9 @@ pub(super) async fn fail_reads(cluster: &SimCluster) -> Result<(), Violation> {
     let replicas: Vec<_> = cluster.groups().flat_map(|group| cluster.replicas(group)).collect();
     join_all(reads).await;
     set_unreadable(false);
-    if let Some(damage) = replicas.into_iter().find_map(|(_, replica)| replica.state().damage()) {
+    if let Some(damage) =
+        replicas.into_iter().find_map(|(_, replica)| replica.state().integrity().damage())
+    {
         return Err(Violation::new(ONLY_EVIDENCE, damage));
     }
     // A replica that could not apply an entry has stopped, or is about to; its process restarts it.

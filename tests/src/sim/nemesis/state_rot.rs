@@ -51,7 +51,7 @@ impl StateRot {
         let node = machine.node;
         let replicas = cluster.replicas(group);
         let own = replicas.iter().find(|(id, _)| *id == node);
-        if own.is_none_or(|(_, replica)| !replica.state().has_digest()) {
+        if own.is_none_or(|(_, replica)| !replica.state().integrity().has_digest()) {
             return;
         }
         drop(replicas);
@@ -123,7 +123,9 @@ fn mark(world: &World, machine: &Machine, group: GroupId) {
         let _ = fs::write(directory.join("damaged"), REASON);
     }
     let groups = machine.composed().into_iter().flat_map(|node| node.groups());
-    groups.filter(|it| it.id() == group).for_each(|replica| replica.state().mark_damaged(REASON));
+    groups
+        .filter(|it| it.id() == group)
+        .for_each(|replica| replica.state().integrity().mark_damaged(REASON));
     if restarts {
         world.cluster.restart(machine.node);
     }

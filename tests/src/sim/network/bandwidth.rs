@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::runtime::sim::sleep;
 use madsim::time::TimeHandle;
 

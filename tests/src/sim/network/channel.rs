@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Channel;
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::runtime::sim::sleep;
 use aspen_core::{ClientRequest, ClientResponse, EndpointKey, MESSAGE_BYTES_MAX, codec, runtime};
 use aspen_net::{CallError, PeerAddress};

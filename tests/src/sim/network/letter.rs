@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aspen_core::NodeId;
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

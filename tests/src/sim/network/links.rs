@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
 use aspen_core::request::access::{CookieReport, TicketRecord};
+use aspen_core::runtime::progress::Progress;
 use aspen_core::{
     ClientRequest, ClientResponse, ClusterId, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
     codec, runtime,

@@ -249,7 +249,7 @@ impl PastState {
     }
 
     /// Returns the etcd keyspace's own state, if version 0.1.2 has recorded it separately.
-    pub fn separate_etcd(&self) -> Option<&Self> {
+    pub(crate) fn separate_etcd(&self) -> Option<&Self> {
         self.separate_etcd.as_deref()
     }
 
@@ -270,7 +270,7 @@ impl PastState {
     }
 
     /// Returns the path of the base that a restore of this state begins with.
-    pub fn base_path(&self) -> &Path {
+    pub(crate) fn base_path(&self) -> &Path {
         self.base.path.path()
     }
 

@@ -17,7 +17,7 @@ use crate::coordination::coordinator::milliseconds;
 use crate::coordination::keyspace::Keyspace;
 
 /// A longer reason for a failure is cut to this many bytes.
-pub const QUEUE_REASON_BYTES_MAX: usize = 1024;
+pub(crate) const QUEUE_REASON_BYTES_MAX: usize = 1024;
 
 /// The id of a message in its queue. Ids increase in enqueue order, except that delayed messages,
 /// and all but the first of one transaction, get theirs when they are first delivered.

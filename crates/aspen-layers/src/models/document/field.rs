@@ -11,10 +11,10 @@ use crate::query::{Interval, Test};
 use crate::tuple::{Element, Tuple};
 
 /// The path of a document's id, which is not one of its fields.
-pub const ID_PATH: &str = "@id";
+pub(crate) const ID_PATH: &str = "@id";
 
 /// The longest path, in bytes.
-pub const FIELD_PATH_BYTES_MAX: usize = 256;
+pub(crate) const FIELD_PATH_BYTES_MAX: usize = 256;
 
 /// The path of a field in a document: field names from outermost to innermost, with `[*]` for every
 /// element of an array. Examples are `author.name`, `labels[*]`, `lines[*].product` and

@@ -11,7 +11,7 @@ use crate::query::{self, Interval, Predicate, Test};
 use crate::tuple::Element;
 
 /// The longest filter, in bytes.
-pub const FILTER_BYTES_MAX: usize = 4 * 1024;
+pub(crate) const FILTER_BYTES_MAX: usize = 4 * 1024;
 
 /// The size in JSON of the parameters, counting each use.
 const FILTER_PARAMS_BYTES_MAX: usize = 64 * 1024;

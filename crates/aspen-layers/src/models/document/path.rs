@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::DocumentError;
 
 /// The longest JSONPath query, in bytes: each of its segments may visit the whole document.
-pub const JSON_PATH_BYTES_MAX: usize = 1024;
+pub(crate) const JSON_PATH_BYTES_MAX: usize = 1024;
 
 /// A JSONPath query (RFC 9535).
 ///

@@ -10,7 +10,7 @@ use crate::query::Predicate;
 use crate::tuple::{Element, Tuple};
 
 /// The maximum number of indexes in a collection. Every write updates all of them.
-pub const INDEXES_MAX: usize = 64;
+pub(crate) const INDEXES_MAX: usize = 64;
 
 /// The maximum number of columns in an index, and of fields that it covers.
 pub const COLUMNS_MAX: usize = 16;

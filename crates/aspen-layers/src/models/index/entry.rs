@@ -12,7 +12,7 @@ use crate::tuple::{
 };
 
 /// The maximum number of entries per record in one index. One write may change all of them.
-pub const ENTRIES_OF_RECORD_MAX: usize = 1_000;
+pub(crate) const ENTRIES_OF_RECORD_MAX: usize = 1_000;
 
 /// A decoded index entry.
 pub(crate) struct IndexEntry<K> {

@@ -17,7 +17,7 @@ pub enum IndexState {
 
 impl IndexState {
     /// Whether writes update it.
-    pub fn is_maintained(self) -> bool {
+    pub(crate) fn is_maintained(self) -> bool {
         matches!(self, Self::Building | Self::Readable)
     }
 

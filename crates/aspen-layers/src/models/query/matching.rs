@@ -10,7 +10,7 @@ use crate::tuple::Element;
 
 /// The maximum number of ranges that a query reads from one index. Conditions that would need more
 /// are tested record by record.
-pub const QUERY_RANGES_MAX: usize = 1_000;
+pub(crate) const QUERY_RANGES_MAX: usize = 1_000;
 
 /// The most conditions, and alternatives of each, that are matched to an index one by one.
 const ALTERNATIVES_MAX: usize = 16;

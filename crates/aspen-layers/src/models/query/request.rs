@@ -5,7 +5,7 @@ use std::fmt;
 use super::Predicate;
 
 /// The maximum number of fields that a query can be ordered by.
-pub const ORDER_FIELDS_MAX: usize = 8;
+pub(crate) const ORDER_FIELDS_MAX: usize = 8;
 
 /// A query: which records it selects, in which order, and how many.
 ///

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use aspen_core::trace::SlowQuery;
+use aspen_core::runtime::trace::SlowQuery;
 
 use super::plan::Choice;
 use super::{Predicate, Query, Test};

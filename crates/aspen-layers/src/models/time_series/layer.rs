@@ -17,7 +17,7 @@ use super::{TimeSeries, TimeSeriesError, TimeSeriesOptions};
 use crate::{Namespace, RemovalProgress};
 
 /// The longest name of a collection, in bytes.
-pub const COLLECTION_NAME_BYTES_MAX: usize = 256;
+pub(crate) const COLLECTION_NAME_BYTES_MAX: usize = 256;
 
 /// The longest prefix of the layer, in bytes: it leaves room for the longest series.
 pub const TIME_SERIES_PREFIX_BYTES_MAX: usize = 1_024;

@@ -17,7 +17,7 @@ pub const ROLLUPS_MAX: usize = 8;
 
 /// The maximum ratio between the widths of consecutive roll-ups: the number of minutes in a day. A
 /// window is recomputed from the narrower windows whenever one of them changes.
-pub const ROLLUP_RATIO_MAX: i64 = 1_440;
+pub(crate) const ROLLUP_RATIO_MAX: i64 = 1_440;
 
 /// A roll-up: aggregates of every window of one width.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ pub const SKETCH_ACCURACY: f64 = 0.01;
 
 /// The maximum number of bins per sign in a sketch. They span 17 orders of magnitude; beyond that,
 /// the values nearest to zero share one bin.
-pub const SKETCH_BINS_MAX: usize = 2_048;
+pub(crate) const SKETCH_BINS_MAX: usize = 2_048;
 
 /// Values nearer to zero than this count as zero.
 const NEAREST_TO_ZERO: f64 = 1e-300;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use aspen_core::request::sql::SQL_ADDED_COLUMNS_MAX;
-use aspen_core::trace::SlowQuery;
+use aspen_core::runtime::trace::SlowQuery;
 use aspen_core::{KeyValue, SqlError, SqlValue};
 use parking_lot::Mutex;
 use rusqlite::types::ValueRef;

@@ -99,11 +99,11 @@ async fn a_snapshot_that_fails_a_check_changes_nothing() {
 async fn leftovers_go_when_it_opens_and_old_snapshots_when_new_ones_come() {
     let dir = tempfile::tempdir().unwrap();
     let machine = filled(GroupId::META, dir.path()).await;
-    std::fs::write(machine.incoming_path(), b"half").unwrap();
+    std::fs::write(machine.snapshots().incoming_path(), b"half").unwrap();
     std::fs::write(dir.path().join("snapshot-9.tmp"), b"half").unwrap();
     let machine = MemoryStateMachine::open(&machine.disk());
     for _ in 0..4 {
-        machine.build_snapshot().await.unwrap();
+        machine.snapshots().build_snapshot().await.unwrap();
     }
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
     machine.close().await.unwrap();

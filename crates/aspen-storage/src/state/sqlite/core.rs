@@ -43,6 +43,7 @@ pub(super) struct StateCore {
     pub(super) resize_number: RwLock<Option<u64>>,
     pub(super) is_restoring_whole: AtomicBool,
     pub(super) lease_count: AtomicUsize,
+    pub(super) has_private_leases: AtomicBool,
     /// The revision that readers see.
     pub(super) revisions: watch::Sender<Revision>,
     /// For the component that keeps the deadlines of leases.
@@ -171,6 +172,7 @@ impl StateCore {
     /// Notes the number of leases, and whether a resize or a restore has closed the shard.
     pub(super) fn note_leases(&self, group: &GroupState) {
         self.lease_count.store(group.leases.len(), Ordering::Relaxed);
+        self.has_private_leases.store(group.leases.has_private(), Ordering::Relaxed);
         *self.resize_number.write() = group.leases.resize_number();
         self.is_restoring_whole.store(group.leases.is_restoring_whole(), Ordering::Release);
     }

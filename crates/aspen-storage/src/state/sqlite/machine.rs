@@ -25,7 +25,8 @@ use super::{
 };
 use crate::state::{
     AppliedState, Changes, ChangesRequest, CopyId, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
-    SnapshotFile, SnapshotReader, StateError, StateMachine, StateSize, WriteDelays,
+    SnapshotFile, SnapshotReader, StateError, StateFiles, StateIntegrity, StateLeases, StateLocks,
+    StateMachine, StateSize, StateSnapshots, WriteDelays,
 };
 
 /// How many times a read of the newest state is tried when compaction overtakes it.
@@ -59,6 +60,7 @@ impl StateMachine for SqliteStateMachine {
         if self.core.waits_for_disk() {
             apply::prefetch::prefetch(&self.core, &self.pool, &entries).await;
         }
+        let _turn = apply::large_deletes::take_turn(&self.core, &entries).await;
         let (reply, answer) = oneshot::channel();
         self.apply.send(ApplyJob { entries, reply }).await.map_err(|_| stopped())?;
         answer.await.map_err(|_| stopped())?
@@ -118,6 +120,77 @@ impl StateMachine for SqliteStateMachine {
         }
     }
 
+    fn is_restoring_whole(&self) -> bool {
+        self.core.is_restoring_whole.load(Ordering::Acquire)
+    }
+
+    fn resize_number(&self) -> Option<u64> {
+        *self.core.resize_number.read()
+    }
+
+    async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
+        self.query(request).await
+    }
+
+    async fn changes(&self, request: ChangesRequest) -> Result<Changes, StateError> {
+        self.core.check_sound()?;
+        if let Some(changes) = self.core.memtable.read().changes(&request)? {
+            return Ok(changes);
+        }
+        let (reply, answer) = oneshot::channel();
+        self.pool.send(ReadJob::Changes(Box::new(request), reply)).await?;
+        answer.await.map_err(|_| stopped())?.map_err(|error| self.core.note_error(error))
+    }
+
+    fn compacted_changes(&self, request: &ChangesRequest) -> Option<Changes> {
+        self.core.check_sound().ok()?;
+        self.core.memtable.read().compacted_changes(request)
+    }
+
+    fn revisions(&self) -> watch::Receiver<Revision> {
+        self.core.revisions.subscribe()
+    }
+
+    async fn flush(&self) -> Result<AppliedState, StateError> {
+        self.ask_flush(FlushJob::Barrier).await
+    }
+
+    fn flushed(&self) -> AppliedState {
+        self.core.memtable.read().flushed.clone()
+    }
+
+    fn size(&self) -> StateSize {
+        *self.core.size.lock()
+    }
+
+    async fn close(&self) -> Result<(), StateError> {
+        let flushed = self.ask_flush(FlushJob::Close).await;
+        flushed.and(self.release().await)
+    }
+
+    fn locks(&self) -> &dyn StateLocks {
+        self
+    }
+
+    fn leases(&self) -> &dyn StateLeases {
+        self
+    }
+
+    fn snapshots(&self) -> &dyn StateSnapshots {
+        self
+    }
+
+    fn integrity(&self) -> &dyn StateIntegrity {
+        self
+    }
+
+    fn files(&self) -> &dyn StateFiles {
+        self
+    }
+}
+
+#[async_trait]
+impl StateLocks for SqliteStateMachine {
     fn lock_on(
         &self,
         accesses: &mut dyn Iterator<Item = Access>,
@@ -134,20 +207,42 @@ impl StateMachine for SqliteStateMachine {
         memtable.locks.check(accesses.iter().cloned()).map(|()| memtable.registers.revision)
     }
 
-    fn is_restoring_whole(&self) -> bool {
-        self.core.is_restoring_whole.load(Ordering::Acquire)
-    }
-
-    fn resize_number(&self) -> Option<u64> {
-        *self.core.resize_number.read()
-    }
-
     fn prepares(&self) -> u64 {
         self.core.memtable.read().locks.prepares()
     }
 
     fn prepared_transactions(&self) -> usize {
         self.core.prepared.load(Ordering::Acquire)
+    }
+
+    fn held_transactions(&self) -> Vec<LockHeld> {
+        self.core.memtable.read().locks.held()
+    }
+
+    fn future_outcomes(&self, after_ms: u64, id: aspen_core::TransactionId) -> usize {
+        let memtable = self.core.memtable.read();
+        let (clock_ms, floor_ms) = (memtable.registers.clock_ms, memtable.registers.abort_floor_ms);
+        let is_ahead = id.begun_ms > clock_ms.max(floor_ms.saturating_add(1));
+        if is_ahead { memtable.locks.outcomes_after(after_ms.max(clock_ms)) } else { 0 }
+    }
+
+    async fn validate(
+        &self,
+        reads: Vec<ReadConflict>,
+        prepares: u64,
+    ) -> Result<Validation, StateError> {
+        self.between_entries(move |core, applier| applier.validate(core, &reads, prepares)).await
+    }
+
+    async fn parts(&self, request: PartsRequest) -> Result<PartsReply, StateError> {
+        self.between_entries(move |_, applier| applier.list_parts(&request)).await
+    }
+}
+
+#[async_trait]
+impl StateLeases for SqliteStateMachine {
+    fn has_private(&self) -> bool {
+        self.core.has_private_leases.load(Ordering::Relaxed)
     }
 
     fn leases_in_memory(&self) -> usize {
@@ -181,57 +276,11 @@ impl StateMachine for SqliteStateMachine {
         Ok(own + runtime::spawn_blocking(count).await.unwrap_or_else(broken_task)?)
     }
 
-    fn held_transactions(&self) -> Vec<LockHeld> {
-        self.core.memtable.read().locks.held()
-    }
-
-    fn future_outcomes(&self, after_ms: u64, id: aspen_core::TransactionId) -> usize {
-        let memtable = self.core.memtable.read();
-        let (clock_ms, floor_ms) = (memtable.registers.clock_ms, memtable.registers.abort_floor_ms);
-        let is_ahead = id.begun_ms > clock_ms.max(floor_ms.saturating_add(1));
-        if is_ahead { memtable.locks.outcomes_after(after_ms.max(clock_ms)) } else { 0 }
-    }
-
-    async fn validate(
-        &self,
-        reads: Vec<ReadConflict>,
-        prepares: u64,
-    ) -> Result<Validation, StateError> {
-        self.between_entries(move |core, applier| applier.validate(core, &reads, prepares)).await
-    }
-
-    async fn parts(&self, request: PartsRequest) -> Result<PartsReply, StateError> {
-        self.between_entries(move |_, applier| applier.list_parts(&request)).await
-    }
-
-    async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
-        self.query(request).await
-    }
-
-    async fn changes(&self, request: ChangesRequest) -> Result<Changes, StateError> {
-        self.core.check_sound()?;
-        if let Some(changes) = self.core.memtable.read().changes(&request)? {
-            return Ok(changes);
-        }
-        let (reply, answer) = oneshot::channel();
-        self.pool.send(ReadJob::Changes(Box::new(request), reply)).await?;
-        answer.await.map_err(|_| stopped())?.map_err(|error| self.core.note_error(error))
-    }
-
-    fn compacted_changes(&self, request: &ChangesRequest) -> Option<Changes> {
-        self.core.check_sound().ok()?;
-        self.core.memtable.read().compacted_changes(request)
-    }
-
-    fn revisions(&self) -> watch::Receiver<Revision> {
-        self.core.revisions.subscribe()
-    }
-
     fn lease_feed(&self) -> &LeaseFeed {
         &self.core.leases
     }
 
-    async fn leases(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
+    async fn all(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
         self.between_entries(|_, applier| applier.leases()).await
     }
 
@@ -246,40 +295,10 @@ impl StateMachine for SqliteStateMachine {
     ) -> Result<Option<LeasedKeys>, StateError> {
         self.between_entries(move |core, applier| applier.leased(core, lease, keys_max)).await
     }
+}
 
-    async fn flush(&self) -> Result<AppliedState, StateError> {
-        self.ask_flush(FlushJob::Barrier).await
-    }
-
-    fn flushed(&self) -> AppliedState {
-        self.core.memtable.read().flushed.clone()
-    }
-
-    fn owed_bytes(&self) -> u64 {
-        self.core.owed_bytes()
-    }
-
-    fn join_account(&self, account: &Arc<DiskAccount>) {
-        self.core.join_account(account);
-    }
-
-    fn flush_failure(&self) -> Option<StateError> {
-        self.core.failures.lock().any().cloned()
-    }
-
-    async fn settle(&self) {
-        // The flush thread logs a failure, and what it could not write stays owed.
-        let _ = self.ask_flush(FlushJob::Settle).await;
-    }
-
-    fn upkeep(&self) -> Option<&UpkeepRecord> {
-        Some(&self.core.upkeep)
-    }
-
-    fn save_upkeep(&self) {
-        let _ = self.flush.try_send(FlushJob::SaveUpkeep);
-    }
-
+#[async_trait]
+impl StateSnapshots for SqliteStateMachine {
     async fn build_snapshot(&self) -> Result<SnapshotFile, StateError> {
         let _one = self.snapshots.lock().await;
         self.flush().await?;
@@ -300,6 +319,18 @@ impl StateMachine for SqliteStateMachine {
         runtime::spawn_blocking(move || files.remove_snapshots()).await.unwrap_or_else(broken_task)
     }
 
+    fn incoming_path(&self) -> PathBuf {
+        self.core.files.incoming(self.incoming.fetch_add(1, Ordering::Relaxed))
+    }
+
+    async fn install_snapshot(&self, path: PathBuf) -> Result<AppliedState, StateError> {
+        let _one = self.snapshots.lock().await;
+        self.ask_flush(|reply| FlushJob::Install(path, reply)).await
+    }
+}
+
+#[async_trait]
+impl StateIntegrity for SqliteStateMachine {
     fn check_files(&self) -> std::io::Result<()> {
         self.core.files.held.check()
     }
@@ -342,10 +373,6 @@ impl StateMachine for SqliteStateMachine {
         runtime::spawn_blocking(write).await.unwrap_or_else(broken_task)
     }
 
-    fn size(&self) -> StateSize {
-        *self.core.size.lock()
-    }
-
     fn has_digest(&self) -> bool {
         true
     }
@@ -354,15 +381,6 @@ impl StateMachine for SqliteStateMachine {
         let scan = self.freeze_for_digest().await?;
         self.flush.send(FlushJob::Digest).await.map_err(|_| stopped())?;
         Ok(scan)
-    }
-
-    fn incoming_path(&self) -> PathBuf {
-        self.core.files.incoming(self.incoming.fetch_add(1, Ordering::Relaxed))
-    }
-
-    async fn install_snapshot(&self, path: PathBuf) -> Result<AppliedState, StateError> {
-        let _one = self.snapshots.lock().await;
-        self.ask_flush(|reply| FlushJob::Install(path, reply)).await
     }
 
     async fn check_integrity(&self) -> Result<Vec<String>, StateError> {
@@ -382,6 +400,34 @@ impl StateMachine for SqliteStateMachine {
         };
         runtime::spawn_blocking(check).await.unwrap_or_else(broken_task)
     }
+}
+
+#[async_trait]
+impl StateFiles for SqliteStateMachine {
+    fn owed_bytes(&self) -> u64 {
+        self.core.owed_bytes()
+    }
+
+    fn join_account(&self, account: &Arc<DiskAccount>) {
+        self.core.join_account(account);
+    }
+
+    fn flush_failure(&self) -> Option<StateError> {
+        self.core.failures.lock().any().cloned()
+    }
+
+    async fn settle(&self) {
+        // The flush thread logs a failure, and what it could not write stays owed.
+        let _ = self.ask_flush(FlushJob::Settle).await;
+    }
+
+    fn upkeep(&self) -> Option<&UpkeepRecord> {
+        Some(&self.core.upkeep)
+    }
+
+    fn save_upkeep(&self) {
+        let _ = self.flush.try_send(FlushJob::SaveUpkeep);
+    }
 
     fn head_bytes(&self) -> usize {
         self.core.memtable.read().bytes()
@@ -389,10 +435,5 @@ impl StateMachine for SqliteStateMachine {
 
     fn write_delays(&self) -> WriteDelays {
         self.core.throttle.lock().delays
-    }
-
-    async fn close(&self) -> Result<(), StateError> {
-        let flushed = self.ask_flush(FlushJob::Close).await;
-        flushed.and(self.release().await)
     }
 }

@@ -67,6 +67,7 @@ pub(super) fn open(
     let locks = group_state.transactions.locks().clone();
     let resize_number = RwLock::new(group_state.leases.resize_number());
     let is_restoring_whole = AtomicBool::new(group_state.leases.is_restoring_whole());
+    let has_private_leases = group_state.leases.has_private().into();
     let lease_count = group_state.leases.len().into();
     let applier = Applier::new(group_state, registers.applied.clone(), reader);
     let revisions = watch::Sender::new(registers.revision);
@@ -88,6 +89,7 @@ pub(super) fn open(
         resize_number,
         is_restoring_whole,
         lease_count,
+        has_private_leases,
         revisions,
         leases: LeaseFeed::default(),
         progress: watch::Sender::new(FlushProgress {

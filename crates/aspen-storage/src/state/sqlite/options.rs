@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::StateError;
 
 /// How many read connections a group may have; more contend for the same disk and memory.
-pub const READERS_MAX: usize = 8;
+pub(crate) const READERS_MAX: usize = 8;
 
 /// The smallest memtable layer, in bytes: every flush costs a sync, so a smaller one is all syncs.
 pub const HEAD_BYTES_MIN: usize = 64 * 1024;

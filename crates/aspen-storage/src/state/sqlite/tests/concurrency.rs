@@ -70,7 +70,7 @@ async fn readers_see_whole_transactions_during_flushes() {
     for reader in readers {
         assert!(reader.await.unwrap() > 0);
     }
-    assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
+    assert_eq!(machine.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,7 +108,7 @@ async fn a_failing_flush_stops_writers_but_not_readers_and_loses_nothing() {
     runtime::timeout(bound, failed).await.unwrap().unwrap();
     assert!(machine.flush().await.is_err());
     assert!(!writing.is_finished());
-    assert!(machine.head_bytes() < 3 * super::support::options().head_bytes_max);
+    assert!(machine.files().head_bytes() < 3 * super::support::options().head_bytes_max);
     let read = machine.read(vec![(vec![key(1)], None)]).await.pop().unwrap().unwrap();
     assert!(read.values[0].is_some());
     let page = machine.scan(ScanRequest::new(KeyRange::all()), None).await.unwrap();

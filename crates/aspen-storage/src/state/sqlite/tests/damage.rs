@@ -197,7 +197,7 @@ async fn every_kind_of_access_notices_damage() {
     for access in 0..5 {
         let dir = tempfile::tempdir().unwrap();
         let machine = with_flipped_bit(dir.path()).await;
-        assert_eq!(machine.damage(), None);
+        assert_eq!(machine.integrity().damage(), None);
         let write =
             || vec![entry(machine.revision().get() + 1, vec![transaction(vec![put(150, "new")])])];
         let query =
@@ -205,11 +205,11 @@ async fn every_kind_of_access_notices_damage() {
         let has_failed = match access {
             0 => machine.read(vec![(vec![key(150)], None)]).await[0].is_err(),
             1 => machine.apply(write()).await.is_err(),
-            2 => machine.build_snapshot().await.is_err(),
+            2 => machine.snapshots().build_snapshot().await.is_err(),
             3 => matches!(machine.sql(query).await, Err(SqlError::Read(ReadError::Corrupt(_)))),
             _ => super::digest::try_digest(&machine).await.is_err(),
         };
-        assert!(has_failed && machine.damage().is_some(), "access {access}");
+        assert!(has_failed && machine.integrity().damage().is_some(), "access {access}");
         assert!(machine.read(vec![(vec![key(1)], None)]).await[0].is_err(), "it serves nothing");
     }
 }
@@ -221,7 +221,7 @@ async fn a_bad_query_is_no_damage() {
     for query in ["SELECT 1\0 2", "SELECT ?", "", "SELECT CAST(x'ff' AS TEXT)", "SELECT json('{')"]
     {
         let _ = machine.sql(SqlRequest::new(query)).await;
-        assert_eq!(machine.damage(), None, "{query}");
+        assert_eq!(machine.integrity().damage(), None, "{query}");
     }
 }
 
@@ -257,7 +257,7 @@ async fn a_damaged_state_stays_closed_until_it_is_rebuilt() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (machine, peer) = (open(dir.path()), open(peer_dir.path()));
     fill(&peer, 200).await;
-    machine.mark_damaged("it differs");
+    machine.integrity().mark_damaged("it differs");
     machine.close().await.unwrap();
     let reopen = || {
         SqliteStateMachine::open_in_format(dir.path(), GROUP, options(), StateFormat::SortedRuns)
@@ -265,7 +265,7 @@ async fn a_damaged_state_stays_closed_until_it_is_rebuilt() {
     assert!(matches!(reopen(), Err(StateError::Corrupt(it)) if it.starts_with("it differs")));
 
     let rebuild = StateRebuild::begin(dir.path(), GROUP).unwrap();
-    let mut snapshot = fs::read(peer.build_snapshot().await.unwrap().path).unwrap();
+    let mut snapshot = fs::read(peer.snapshots().build_snapshot().await.unwrap().path).unwrap();
     snapshot[500] ^= 1;
     fs::write(rebuild.snapshot_path(), &snapshot).unwrap();
     assert!(matches!(rebuild.install(), Err(StateError::Corrupt(_))));

@@ -13,7 +13,7 @@ use crate::state::{
 };
 
 pub(super) async fn try_digest(machine: &SqliteStateMachine) -> Result<StateDigest, StateError> {
-    finish(machine.begin_digest().await?).await
+    finish(machine.integrity().begin_digest().await?).await
 }
 
 async fn finish(mut scan: DigestScan) -> Result<StateDigest, StateError> {
@@ -50,11 +50,11 @@ async fn flushes_snapshots_and_rewrites_do_not_change_the_digest() {
             }
             if number % 70 == 0 {
                 std::fs::copy(
-                    eager.build_snapshot().await.unwrap().path,
+                    eager.snapshots().build_snapshot().await.unwrap().path,
                     dirs[2].path().join("in"),
                 )
                 .unwrap();
-                copy.install_snapshot(dirs[2].path().join("in")).await.unwrap();
+                copy.snapshots().install_snapshot(dirs[2].path().join("in")).await.unwrap();
             }
             if number % 40 == 0 {
                 let expected = digest(&eager).await;
@@ -85,7 +85,7 @@ async fn a_digest_begins_while_a_flush_is_stuck() {
     write(1).await.unwrap();
     freeze(&machine);
     write(2).await.unwrap();
-    let _scan = machine.begin_digest().await.unwrap();
+    let _scan = machine.integrity().begin_digest().await.unwrap();
     assert_eq!(machine.core.memtable.read().active.changes(), 0);
     write(3).await.unwrap();
     other_writer.execute_batch("ROLLBACK").unwrap();
@@ -124,7 +124,8 @@ async fn a_layer_that_waits_behind_a_flush_is_read_and_hashed_like_any_other() {
         write().await;
         freeze(&busy);
         write().await;
-        let (scan, expected) = (busy.begin_digest().await.unwrap(), digest(&idle).await);
+        let (scan, expected) =
+            (busy.integrity().begin_digest().await.unwrap(), digest(&idle).await);
         write().await;
         assert_eq!(finish(scan).await.unwrap(), expected);
     }
@@ -172,7 +173,8 @@ async fn a_resumable_scan_ends_although_each_process_takes_only_one_step() {
     let mut have_ended = Vec::new();
     for _ in 0..5 {
         let machine = open(dir.path());
-        let step = machine.begin_digest().await.unwrap().resumable().step().await.unwrap();
+        let step =
+            machine.integrity().begin_digest().await.unwrap().resumable().step().await.unwrap();
         have_ended.push(step.is_some());
         machine.close().await.unwrap();
     }
@@ -188,7 +190,7 @@ async fn a_scan_of_several_steps_sees_one_index_and_every_row() {
     machine.apply(vec![entry(1, vec![transaction((0..20).map(large).collect())])]).await.unwrap();
     let expected = digest(&machine).await;
 
-    let mut scan = machine.begin_digest().await.unwrap();
+    let mut scan = machine.integrity().begin_digest().await.unwrap();
     machine.apply(vec![entry(2, vec![transaction(vec![put(19, "later")])])]).await.unwrap();
     machine.flush().await.unwrap();
     let mut steps = Vec::new();

@@ -199,7 +199,7 @@ async fn the_room_of_what_was_removed_goes_back_to_the_disk() {
         }
     };
     runtime::timeout(std::time::Duration::from_secs(60), shrinks).await.unwrap();
-    assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
+    assert_eq!(machine.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
 async fn tables() -> Vec<String> {

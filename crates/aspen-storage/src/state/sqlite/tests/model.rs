@@ -37,7 +37,7 @@ async fn drive(seed: u64, keys: u32, steps: u32) {
             machine = reopen(machine, dir.path(), &log).await;
         }
     }
-    assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
+    assert_eq!(machine.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
     let pinned = model.group().pins.iter().map(|(revision, _)| revision.get());
     for at in pinned.chain(model.group().horizon.get()..=model.group().revision.get()) {
         compare(&machine, &model, &mut work, Some(Revision::new(at))).await;

@@ -27,7 +27,7 @@ async fn a_swapped_directory_is_neither_read_nor_changed() {
     let parent = tempfile::tempdir().unwrap();
     let [own, other, aside] = ["own", "other", "aside"].map(|name| parent.path().join(name));
     let second = with_keys(&other, 5).await;
-    let snapshot = second.build_snapshot().await.unwrap().path;
+    let snapshot = second.snapshots().build_snapshot().await.unwrap().path;
     let snapshot = own.join(snapshot.strip_prefix(&other).unwrap());
     second.close().await.unwrap();
     let machine = with_keys(&own, 1).await;
@@ -37,13 +37,13 @@ async fn a_swapped_directory_is_neither_read_nor_changed() {
     let files = count_files();
 
     let errors = [
-        machine.check_files().unwrap_err().to_string(),
+        machine.integrity().check_files().unwrap_err().to_string(),
         machine.sql(SqlRequest::new("SELECT key FROM kv")).await.unwrap_err().to_string(),
-        machine.build_snapshot().await.unwrap_err().to_string(),
-        machine.install_snapshot(snapshot.clone()).await.unwrap_err().to_string(),
-        machine.remove_snapshots().await.unwrap_err().to_string(),
-        machine.check_integrity().await.unwrap_err().to_string(),
-        machine.set_disputed(true).await.unwrap_err().to_string(),
+        machine.snapshots().build_snapshot().await.unwrap_err().to_string(),
+        machine.snapshots().install_snapshot(snapshot.clone()).await.unwrap_err().to_string(),
+        machine.snapshots().remove_snapshots().await.unwrap_err().to_string(),
+        machine.integrity().check_integrity().await.unwrap_err().to_string(),
+        machine.integrity().set_disputed(true).await.unwrap_err().to_string(),
     ];
     for error in errors {
         assert!(error.contains("own was replaced"), "{error}");
@@ -58,9 +58,9 @@ async fn a_removed_write_ahead_log_is_reported_and_closing_saves_its_data() {
     let dir = tempfile::tempdir().unwrap();
     let machine = with_keys(dir.path(), 3).await;
     fs::remove_file(dir.path().join("state-1.db-wal")).unwrap();
-    let error = machine.build_snapshot().await.unwrap_err().to_string();
+    let error = machine.snapshots().build_snapshot().await.unwrap_err().to_string();
     assert!(error.contains("state-1.db-wal was moved or removed"), "{error}");
-    assert_eq!(machine.damage(), None);
+    assert_eq!(machine.integrity().damage(), None);
     machine.close().await.unwrap();
     assert_eq!(open(dir.path()).revision().get(), 3);
 }
@@ -69,13 +69,24 @@ async fn a_removed_write_ahead_log_is_reported_and_closing_saves_its_data() {
 async fn the_check_follows_the_generation() {
     let dir = tempfile::tempdir().unwrap();
     let machine = open(dir.path());
-    machine.check_files().unwrap();
-    machine.install_snapshot(machine.build_snapshot().await.unwrap().path).await.unwrap();
-    machine.check_files().unwrap();
+    machine.integrity().check_files().unwrap();
+    machine
+        .snapshots()
+        .install_snapshot(machine.snapshots().build_snapshot().await.unwrap().path)
+        .await
+        .unwrap();
+    machine.integrity().check_files().unwrap();
     let (path, copy) = (dir.path().join("state-2.db"), dir.path().join("copy"));
     fs::copy(&path, &copy).unwrap();
     fs::rename(&copy, &path).unwrap();
-    assert!(machine.check_files().unwrap_err().to_string().contains("state-2.db was replaced"));
+    assert!(
+        machine
+            .integrity()
+            .check_files()
+            .unwrap_err()
+            .to_string()
+            .contains("state-2.db was replaced")
+    );
 }
 
 /// A Rust host shares Aspen's SQLite, so no lock refuses it. Its checkpoint writes no checksums.
@@ -95,7 +106,11 @@ async fn a_connection_of_the_host_may_outlive_the_state() {
 async fn a_new_generation_is_locked() {
     let dir = tempfile::tempdir().unwrap();
     let machine = open(dir.path());
-    machine.install_snapshot(machine.build_snapshot().await.unwrap().path).await.unwrap();
+    machine
+        .snapshots()
+        .install_snapshot(machine.snapshots().build_snapshot().await.unwrap().path)
+        .await
+        .unwrap();
     let error = DatabaseLock::acquire(&dir.path().join("state-2.db")).unwrap_err();
     std::assert_matches!(error, crate::StateError::InUse(_));
 }

@@ -77,7 +77,10 @@ async fn a_check_changes_nothing_and_a_rewrite_makes_a_comparison_due() {
         assert_eq!(check_dir(dir.path()).unwrap(), Vec::<String>::new());
         assert_eq!(format_of(dir.path()), format);
         let machine = open(dir.path());
-        assert_eq!((machine.revision().get(), machine.upkeep().unwrap().verified_ms()), (1, 0));
+        assert_eq!(
+            (machine.revision().get(), machine.files().upkeep().unwrap().verified_ms()),
+            (1, 0)
+        );
         machine.close().await.unwrap();
         assert_eq!(format_of(dir.path()), 7);
         assert!(!dir.path().join("state-1.db").exists());
@@ -110,28 +113,28 @@ async fn a_state_of_format_4_lists_parts_from_its_upgrade_on() {
         transactions: vec![id],
         range: KeyRange::all(),
     };
-    let listed = machine.parts(request(old)).await.unwrap();
+    let listed = machine.locks().parts(request(old)).await.unwrap();
     let part = &listed.parts[0];
     assert_eq!((part.revision, part.transaction, part.deciding_shard), (new, id, coordinator));
     let applied = PartState::Applied { revision: Some(new), participants: Vec::new() };
     assert_eq!(listed.states, [applied]);
-    let early = machine.parts(request(Revision::ZERO)).await;
+    let early = machine.locks().parts(request(Revision::ZERO)).await;
     assert!(matches!(early, Err(StateError::Compacted { .. })), "{early:?}");
-    let snapshot = machine.build_snapshot().await.unwrap();
+    let snapshot = machine.snapshots().build_snapshot().await.unwrap();
     machine.close().await.unwrap();
     drop(machine);
     let (reopened, other) = (open(dir.path()), tempfile::tempdir().unwrap());
-    assert_eq!(reopened.parts(request(old)).await.unwrap(), listed);
+    assert_eq!(reopened.locks().parts(request(old)).await.unwrap(), listed);
     let installed = open(other.path());
-    let incoming = installed.incoming_path();
+    let incoming = installed.snapshots().incoming_path();
     std::fs::copy(&snapshot.path, &incoming).unwrap();
-    installed.install_snapshot(incoming).await.unwrap();
-    assert_eq!(installed.parts(request(old)).await.unwrap(), listed);
-    let compacted = installed.parts(request(Revision::ZERO)).await;
+    installed.snapshots().install_snapshot(incoming).await.unwrap();
+    assert_eq!(installed.locks().parts(request(old)).await.unwrap(), listed);
+    let compacted = installed.locks().parts(request(Revision::ZERO)).await;
     assert!(matches!(compacted, Err(StateError::Compacted { .. })), "{compacted:?}");
     installed.apply(vec![entry(3, vec![compact(new)])]).await.unwrap();
-    assert_eq!(installed.parts(request(new)).await.unwrap().parts, []);
-    assert_eq!(installed.check_integrity().await.unwrap(), Vec::<String>::new());
+    assert_eq!(installed.locks().parts(request(new)).await.unwrap().parts, []);
+    assert_eq!(installed.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
 /// A rebuilt replica ended cross-shard watches as compacted, although it had their history.
@@ -140,12 +143,13 @@ async fn a_snapshot_shows_that_its_history_has_no_parts() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (source, target) = (open(from.path()), open(to.path()));
     source.apply(vec![entry(1, vec![transaction(vec![put(1, "a")])])]).await.unwrap();
-    let (snapshot, incoming) = (source.build_snapshot().await.unwrap(), target.incoming_path());
+    let (snapshot, incoming) =
+        (source.snapshots().build_snapshot().await.unwrap(), target.snapshots().incoming_path());
     std::fs::copy(&snapshot.path, &incoming).unwrap();
-    target.install_snapshot(incoming).await.unwrap();
+    target.snapshots().install_snapshot(incoming).await.unwrap();
     let (after, through, range) = (Revision::ZERO, Revision::new(1), KeyRange::all());
     let request = PartsRequest { after, through, transactions: Vec::new(), range };
-    assert_eq!(target.parts(request).await.unwrap().parts, []);
+    assert_eq!(target.locks().parts(request).await.unwrap().parts, []);
 }
 
 #[tokio::test]

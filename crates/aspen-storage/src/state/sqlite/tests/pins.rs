@@ -71,13 +71,13 @@ async fn what_a_pin_holds_is_freed_when_it_ends() {
     let requested = pinned.next();
     let between = machine.scan(ScanRequest::new(KeyRange::all()), Some(requested)).await;
     assert!(matches!(between, Err(StateError::Compacted { .. })), "{between:?}");
-    assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
+    assert_eq!(machine.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
 
     let revoke = plain(Command::RevokeLease { lease: LEASE });
     machine.apply(vec![entry(4, vec![revoke])]).await.unwrap();
     flush_and_maintain(&*machine).await;
     assert_eq!(counts(dir.path()), [0, 0, 15]);
-    assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
+    assert_eq!(machine.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
 /// Deleted and created again, and deleted: the row of the last deletion must not go before what
@@ -164,20 +164,20 @@ async fn the_ttl_of_an_ended_lease_is_kept_while_a_readable_revision_names_it() 
     proposals.extend([set(1_002), set(1_003)]);
     machine.apply(vec![entry(1, proposals)]).await.unwrap();
     let all = [Some(1_001), Some(1_002), Some(1_003)];
-    assert_eq!(machine.granted_ttls(leases.into()).await.unwrap(), all);
+    assert_eq!(machine.leases().granted_ttls(leases.into()).await.unwrap(), all);
     machine.close().await.unwrap();
     drop(machine);
 
     let machine = open(dir.path());
-    assert_eq!(machine.granted_ttls(leases.into()).await.unwrap(), all);
+    assert_eq!(machine.leases().granted_ttls(leases.into()).await.unwrap(), all);
     let later = vec![transaction(vec![put(1, "")]), compact(Revision::new(4))];
     machine.apply(vec![entry(2, later)]).await.unwrap();
     flush_and_maintain(&*machine).await;
-    assert_eq!(machine.granted_ttls(leases.into()).await.unwrap(), [all[0], None, all[2]]);
+    assert_eq!(machine.leases().granted_ttls(leases.into()).await.unwrap(), [all[0], None, all[2]]);
     machine
         .apply(vec![entry(3, vec![plain(Command::RevokeLease { lease: LEASE })])])
         .await
         .unwrap();
     flush_and_maintain(&*machine).await;
-    assert_eq!(machine.granted_ttls(leases.into()).await.unwrap(), [None, None, all[2]]);
+    assert_eq!(machine.leases().granted_ttls(leases.into()).await.unwrap(), [None, None, all[2]]);
 }

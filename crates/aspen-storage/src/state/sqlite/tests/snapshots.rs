@@ -34,15 +34,15 @@ async fn an_installed_snapshot_is_the_same_state_with_its_history() {
     for seed in 0..4 {
         let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (source, mut model, mut work) = worked(from.path(), seed).await;
-        let file = source.build_snapshot().await.unwrap();
-        assert_eq!(source.latest_snapshot().await.unwrap(), Some(file.clone()));
+        let file = source.snapshots().build_snapshot().await.unwrap();
+        assert_eq!(source.snapshots().latest_snapshot().await.unwrap(), Some(file.clone()));
         let (target, _, _) = worked(to.path(), seed + 100).await;
-        let incoming = target.incoming_path();
+        let incoming = target.snapshots().incoming_path();
         std::fs::copy(&file.path, &incoming).unwrap();
-        let applied = target.install_snapshot(incoming.clone()).await.unwrap();
+        let applied = target.snapshots().install_snapshot(incoming.clone()).await.unwrap();
         assert_eq!((&applied, &target.flushed()), (&source.applied(), &source.applied()));
         assert!(!incoming.exists());
-        assert_eq!(target.latest_snapshot().await.unwrap().unwrap().applied, applied);
+        assert_eq!(target.snapshots().latest_snapshot().await.unwrap().unwrap().applied, applied);
         for at in model.group().horizon.get()..=model.group().revision.get() {
             compare(&target, &model, &mut work, Some(Revision::new(at))).await;
         }
@@ -54,7 +54,7 @@ async fn an_installed_snapshot_is_the_same_state_with_its_history() {
             assert_eq!(source.apply(vec![entry]).await.unwrap(), expected);
         }
         assert_eq!(everything(&target).await, everything(&source).await);
-        assert_eq!(target.check_integrity().await.unwrap(), Vec::<String>::new());
+        assert_eq!(target.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
         drop(target);
         let again = open(to.path());
         let index = |state: AppliedState| state.position.unwrap().index;
@@ -68,7 +68,7 @@ async fn a_damaged_snapshot_changes_nothing() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (source, _, _) = worked(from.path(), 1).await;
     let (target, model, mut work) = worked(to.path(), 2).await;
-    let file = source.build_snapshot().await.unwrap();
+    let file = source.snapshots().build_snapshot().await.unwrap();
     let good = std::fs::read(&file.path).unwrap();
     let before = (target.applied(), everything(&target).await);
     for at in [0, 9, 40, good.len() / 2, good.len() - 50, good.len() - 1] {
@@ -87,9 +87,9 @@ async fn a_damaged_snapshot_changes_nothing() {
 }
 
 async fn refused(target: &SqliteStateMachine, bytes: &[u8]) {
-    let path = target.incoming_path();
+    let path = target.snapshots().incoming_path();
     std::fs::write(&path, bytes).unwrap();
-    let error = target.install_snapshot(path).await.unwrap_err();
+    let error = target.snapshots().install_snapshot(path).await.unwrap_err();
     assert!(matches!(error, StateError::Corrupt(_) | StateError::Incompatible(_)), "{error}");
 }
 
@@ -97,7 +97,7 @@ async fn refused(target: &SqliteStateMachine, bytes: &[u8]) {
 async fn a_snapshot_of_another_group_is_refused() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (source, _, _) = worked(from.path(), 1).await;
-    let file = source.build_snapshot().await.unwrap();
+    let file = source.snapshots().build_snapshot().await.unwrap();
     let meta = aspen_core::GroupId::META;
     let target = SqliteStateMachine::open_in_format(
         to.path(),
@@ -106,7 +106,7 @@ async fn a_snapshot_of_another_group_is_refused() {
         StateFormat::SortedRuns,
     )
     .unwrap();
-    let error = target.install_snapshot(file.path).await.unwrap_err();
+    let error = target.snapshots().install_snapshot(file.path).await.unwrap_err();
     assert!(matches!(error, StateError::Incompatible(_)), "{error}");
 }
 
@@ -115,7 +115,7 @@ async fn a_snapshot_of_another_group_is_refused() {
 async fn an_interrupted_install_leaves_the_old_or_the_new_state() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (source, _, _) = worked(from.path(), 1).await;
-    let file = source.build_snapshot().await.unwrap();
+    let file = source.snapshots().build_snapshot().await.unwrap();
     let (target, _, _) = worked(to.path(), 2).await;
     target.close().await.unwrap();
     let old = (target.applied(), target.revision());
@@ -156,7 +156,7 @@ async fn readers_go_on_while_a_snapshot_is_installed() {
         }
     }
     target.flush().await.unwrap();
-    let path = source.build_snapshot().await.unwrap().path;
+    let path = source.snapshots().build_snapshot().await.unwrap().path;
     let reader = target.clone();
     let reads = aspen_core::runtime::spawn(async move {
         let mut newest = Revision::ZERO;
@@ -168,7 +168,7 @@ async fn readers_go_on_while_a_snapshot_is_installed() {
             assert!(page.entries.iter().all(|entry| entry.mod_revision == newest));
         }
     });
-    target.install_snapshot(path).await.unwrap();
+    target.snapshots().install_snapshot(path).await.unwrap();
     reads.await.unwrap();
     assert_eq!(target.revision(), Revision::new(200));
 }
@@ -177,16 +177,16 @@ async fn readers_go_on_while_a_snapshot_is_installed() {
 async fn only_the_newest_snapshot_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let machine = open(dir.path());
-    assert_eq!(machine.latest_snapshot().await.unwrap(), None);
+    assert_eq!(machine.snapshots().latest_snapshot().await.unwrap(), None);
     for index in 1..=3 {
         let proposal = transaction(vec![put(1, "a")]);
         machine.apply(vec![entry(index, vec![proposal])]).await.unwrap();
-        machine.build_snapshot().await.unwrap();
+        machine.snapshots().build_snapshot().await.unwrap();
     }
     assert_eq!(std::fs::read_dir(dir.path().join("snapshots")).unwrap().count(), 1);
     machine.close().await.unwrap();
     drop(machine);
-    let latest = open(dir.path()).latest_snapshot().await.unwrap().unwrap();
+    let latest = open(dir.path()).snapshots().latest_snapshot().await.unwrap().unwrap();
     assert_eq!(latest.applied.position, Some(super::support::position(3)));
     SnapshotReader::verify(&latest.path).unwrap();
 }

@@ -108,14 +108,14 @@ async fn merges_keep_up_with_a_writer_and_return_the_space_afterwards() {
     let proposals = vec![delete, compact(machine.revision().next())];
     machine.apply(vec![entry(index + 1, proposals)]).await.unwrap();
     shrinks_to(&machine, before / 20).await;
-    assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
+    assert_eq!(machine.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
 #[tokio::test]
 async fn writes_wait_at_the_limit_of_a_held_log_and_resume_when_the_reader_ends() {
     let dir = tempfile::tempdir().unwrap();
     let machine = loaded(dir.path(), 20).await;
-    let mut reader = machine.begin_digest().await.unwrap();
+    let mut reader = machine.integrity().begin_digest().await.unwrap();
     assert_eq!(reader.step().await.unwrap(), None);
     let value = "v".repeat(1_000_000);
     let write = async {
@@ -126,11 +126,11 @@ async fn writes_wait_at_the_limit_of_a_held_log_and_resume_when_the_reader_ends(
     };
     let read = async {
         let pause = || runtime::sleep(Duration::from_millis(10));
-        while machine.write_delays().wal_bytes < HELD_WAL_BYTES_MIN {
+        while machine.files().write_delays().wal_bytes < HELD_WAL_BYTES_MIN {
             pause().await;
         }
-        let waited = machine.write_delays().checkpoint + Duration::from_millis(300);
-        while machine.write_delays().checkpoint < waited {
+        let waited = machine.files().write_delays().checkpoint + Duration::from_millis(300);
+        while machine.files().write_delays().checkpoint < waited {
             pause().await;
         }
         assert!(wal_bytes(&machine) < 2 * HELD_WAL_BYTES_MIN);

@@ -211,7 +211,10 @@ async fn work(dir: &Path, plan: &ChildPlan, history: &History, mut progress: Pro
             progress.report("durable", index(&machine.flush().await.unwrap()));
         }
         if is_due(calls, plan.calls_per_snapshot) {
-            progress.report("durable", index(&machine.build_snapshot().await.unwrap().applied));
+            progress.report(
+                "durable",
+                index(&machine.snapshots().build_snapshot().await.unwrap().applied),
+            );
         }
     }
     machine.close().await.unwrap();
@@ -228,10 +231,10 @@ async fn install(
     covers: u64,
     progress: &mut ProgressFile,
 ) -> u64 {
-    let incoming = machine.incoming_path();
+    let incoming = machine.snapshots().incoming_path();
     std::fs::copy(file, &incoming).unwrap();
     progress.report("submitted", covers);
-    let installed = index(&machine.install_snapshot(incoming).await.unwrap());
+    let installed = index(&machine.snapshots().install_snapshot(incoming).await.unwrap());
     progress.report("durable", installed);
     installed
 }

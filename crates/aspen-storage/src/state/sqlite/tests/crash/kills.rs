@@ -52,7 +52,7 @@ async fn source(seed: u64) -> (Workspace, ChildPlan) {
     let covers = history.end() - 30;
     let machine = open(&workspace.state());
     machine.apply(history.between(0, covers).to_vec()).await.unwrap();
-    let file = machine.build_snapshot().await.unwrap();
+    let file = machine.snapshots().build_snapshot().await.unwrap();
     machine.close().await.unwrap();
     (workspace, ChildPlan { install: Some((file.path, covers)), ..plan })
 }

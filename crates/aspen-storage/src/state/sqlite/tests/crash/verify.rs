@@ -101,9 +101,11 @@ fn same<T: PartialEq + std::fmt::Debug>(what: &str, found: T, wanted: T) -> Resu
 
 /// Runs the integrity check, and verifies the newest snapshot.
 async fn sound(machine: &SqliteStateMachine) -> Result<(), String> {
-    let faults = machine.check_integrity().await.map_err(|error| error.to_string())?;
+    let faults = machine.integrity().check_integrity().await.map_err(|error| error.to_string())?;
     same("faults", &faults, &Vec::new())?;
-    let Some(file) = machine.latest_snapshot().await.map_err(|error| error.to_string())? else {
+    let Some(file) =
+        machine.snapshots().latest_snapshot().await.map_err(|error| error.to_string())?
+    else {
         return Ok(());
     };
     let header = SnapshotReader::verify(&file.path).map_err(|error| error.to_string())?;

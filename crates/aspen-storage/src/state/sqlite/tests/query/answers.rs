@@ -235,10 +235,10 @@ async fn queries_go_on_after_a_snapshot_replaced_the_database() {
     for (index, value) in [(1, "other"), (2, "new")] {
         other.apply(vec![entry(index, vec![transaction(vec![put(1, value)])])]).await.unwrap();
     }
-    let snapshot = other.build_snapshot().await.unwrap();
-    let incoming = machine.incoming_path();
+    let snapshot = other.snapshots().build_snapshot().await.unwrap();
+    let incoming = machine.snapshots().incoming_path();
     std::fs::copy(snapshot.path, &incoming).unwrap();
-    machine.install_snapshot(incoming).await.unwrap();
+    machine.snapshots().install_snapshot(incoming).await.unwrap();
     assert_eq!(lines(&machine, "SELECT value, mod_revision FROM kv").await, ["new|2"]);
     machine.close().await.unwrap();
     assert!(ask(&machine, "SELECT 1").await.is_err());

@@ -64,7 +64,7 @@ async fn sums_hold_while_money_moves() {
     for audit in audits {
         assert!(audit.await.unwrap() > 0);
     }
-    assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
+    assert_eq!(machine.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
 /// On a full disk a flush fails: so does a query for the newest state, but not a stale one.

@@ -53,7 +53,7 @@ async fn nothing_is_written_attached_or_set() {
     }
     assert!(!other.exists());
     assert_eq!(lines(&machine, "SELECT value FROM kv").await, ["a"]);
-    assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
+    assert_eq!(machine.integrity().check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
 /// The on-disk state's tables, SQLite's own, and those that are functions of the database.

@@ -3,7 +3,7 @@
 //! Product code calls it instead of tokio, the standard library or the operating system, so that
 //! with `--cfg madsim` a simulator takes their place and one seed gives one trace. The lints in
 //! `clippy.toml` ban the direct calls everywhere else.
-#![allow(clippy::disallowed_methods, reason = "this module is what the ban points to")]
+#![allow(clippy::disallowed_methods, reason = "this crate is what the ban points to")]
 
 use std::future::Future;
 use std::io;
@@ -13,6 +13,13 @@ use std::time::Duration;
 pub use tokio::time::Instant;
 
 use tokio::sync::mpsc;
+
+#[doc(hidden)]
+pub mod memory;
+#[doc(hidden)]
+pub mod progress;
+#[doc(hidden)]
+pub mod trace;
 
 mod backoff;
 mod boot_instant;

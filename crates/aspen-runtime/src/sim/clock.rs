@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use madsim::task::NodeId;
 use madsim::time::TimeHandle;
 
-use crate::runtime::Instant;
+use crate::Instant;
 
 const MILLION: i128 = 1_000_000;
 
@@ -69,7 +69,7 @@ fn current() -> Option<Clock> {
     })
 }
 
-pub(in crate::runtime) fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     let Some(time) = TimeHandle::try_current() else { return Instant::now() };
     match current() {
         None => time.now_instant(),
@@ -84,7 +84,7 @@ pub(super) fn simulated_instant(shown: Instant) -> Instant {
     start + clock.when_shown(shown.saturating_duration_since(start))
 }
 
-pub(in crate::runtime) fn unix_time_ms() -> u64 {
+pub(crate) fn unix_time_ms() -> u64 {
     let Some(time) = TimeHandle::try_current() else { return since_epoch_ms(SystemTime::now()) };
     let Some(clock) = current() else { return since_epoch_ms(time.now_time()) };
     let started = time.now_time() - time.elapsed();

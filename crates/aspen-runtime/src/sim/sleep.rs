@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::clock;
-use crate::runtime::Instant;
+use crate::Instant;
 
 /// The longest wait; one without end is cut to decades, as in tokio.
 const WAIT_MAX: Duration = Duration::from_secs(60 * 60 * 24 * 365 * 30);

@@ -9,14 +9,14 @@ use madsim::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::blocking;
-use crate::runtime::boot_instant::Suspends;
-use crate::runtime::{Elapsed, JoinHandle};
+use crate::boot_instant::Suspends;
+use crate::{Elapsed, JoinHandle};
 
-pub(in crate::runtime) use super::clock::{now, unix_time_ms};
-pub(in crate::runtime) use super::sleep::{sleep, sleep_until};
+pub(crate) use super::clock::{now, unix_time_ms};
+pub(crate) use super::sleep::{sleep, sleep_until};
 
 #[track_caller]
-pub(in crate::runtime) fn spawn<F>(future: F) -> JoinHandle<F::Output>
+pub(crate) fn spawn<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
@@ -24,7 +24,7 @@ where
     madsim::task::spawn(future)
 }
 
-pub(in crate::runtime) async fn timeout<F: Future>(
+pub(crate) async fn timeout<F: Future>(
     duration: Duration,
     future: F,
 ) -> Result<F::Output, Elapsed> {
@@ -36,18 +36,18 @@ pub(in crate::runtime) async fn timeout<F: Future>(
 }
 
 /// The clock of a simulated node continues while the node is paused.
-pub(in crate::runtime) fn suspends() -> Suspends {
+pub(crate) fn suspends() -> Suspends {
     Suspends::default()
 }
 
-pub(in crate::runtime) fn fill_random(bytes: &mut [u8]) {
+pub(crate) fn fill_random(bytes: &mut [u8]) {
     match Handle::try_current() {
         Ok(_) => madsim::rand::thread_rng().fill_bytes(bytes),
         Err(_) => rand::Rng::fill_bytes(&mut rand::rng(), bytes),
     }
 }
 
-pub(in crate::runtime) fn spawn_blocking<F, T>(work: F) -> JoinHandle<T>
+pub(crate) fn spawn_blocking<F, T>(work: F) -> JoinHandle<T>
 where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
@@ -60,7 +60,7 @@ where
 
 /// A batch is received, then the time passes, then the step happens at once: what arrives
 /// meanwhile waits for the next step, and a crash meanwhile finds nothing of this one done.
-pub(in crate::runtime) fn run_worker<T, F>(
+pub(crate) fn run_worker<T, F>(
     name: &str,
     batch_max: usize,
     mut receiver: mpsc::Receiver<T>,
@@ -78,7 +78,7 @@ where
             blocking::wait(&name).await;
             step(&mut batch);
             batch.clear();
-            if let Some(pause) = crate::runtime::linger(now() - began, batch_max) {
+            if let Some(pause) = crate::linger(now() - began, batch_max) {
                 sleep(pause).await;
             }
         }
@@ -87,13 +87,9 @@ where
 }
 
 /// Simulated work has no other threads.
-pub(in crate::runtime) fn beside<T>(
-    _: Duration,
-    _: impl Fn() + Sync,
-    work: impl FnOnce() -> T,
-) -> T {
+pub(crate) fn beside<T>(_: Duration, _: impl Fn() + Sync, work: impl FnOnce() -> T) -> T {
     work()
 }
 
 /// Simulated work has no threads and no priorities.
-pub(in crate::runtime) fn lower_priority() {}
+pub(crate) fn lower_priority() {}

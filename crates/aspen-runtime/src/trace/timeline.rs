@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tracing::{Span, info_span};
 
-use crate::runtime::{self, Instant};
+use crate::Instant;
 
 tokio::task_local! {
     static CURRENT: Timeline;
@@ -86,7 +86,7 @@ struct CurrentStage {
 
 impl CurrentStage {
     fn enter(&mut self, stage: Stage) {
-        let now = runtime::now();
+        let now = crate::now();
         self.times.0[self.stage as usize] += now.saturating_duration_since(self.since);
         (self.stage, self.since, self.span) = (stage, now, stage.span(&self.parent));
     }
@@ -96,7 +96,7 @@ impl Timeline {
     /// Starts a timeline in [`Stage::Other`]. Each stage is a child span of `parent`, unless
     /// `parent` is disabled.
     pub fn begin(parent: Span) -> Self {
-        let (stage, since, times) = (Stage::Other, runtime::now(), StageTimes::default());
+        let (stage, since, times) = (Stage::Other, crate::now(), StageTimes::default());
         Self(Arc::new(Mutex::new(CurrentStage { stage, since, times, span: Span::none(), parent })))
     }
 
@@ -139,7 +139,7 @@ mod tests {
         let work = async {
             for (stage, ms) in [(Stage::Sync, 900), (Stage::Apply, 5), (Stage::Sync, 100)] {
                 Timeline::enter_current(stage);
-                runtime::sleep(Duration::from_millis(ms)).await;
+                crate::sleep(Duration::from_millis(ms)).await;
             }
         };
         timeline.scope(work).await;

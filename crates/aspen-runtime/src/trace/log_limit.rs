@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::runtime::{self, Instant};
+use crate::Instant;
 
 const WINDOW: Duration = Duration::from_secs(10);
 const WINDOW_LINES_MAX: u64 = 100;
@@ -16,7 +16,7 @@ pub struct LogLimit(Mutex<Option<(Instant, u64)>>);
 impl LogLimit {
     /// Returns `None` to suppress a line, or else how many were suppressed just before it.
     pub fn admit(&self) -> Option<u64> {
-        let (mut window, now) = (self.0.lock(), runtime::now());
+        let (mut window, now) = (self.0.lock(), crate::now());
         let ended = window.take_if(|(began, _)| now.saturating_duration_since(*began) >= WINDOW);
         let (_, lines) = window.get_or_insert((now, 0));
         *lines += 1;
@@ -33,7 +33,7 @@ mod tests {
     async fn suppressed_lines_are_counted() {
         let limit = LogLimit::default();
         assert_eq!((0..130).filter_map(|_| limit.admit()).count(), 100);
-        runtime::sleep(WINDOW).await;
+        crate::sleep(WINDOW).await;
         assert_eq!([limit.admit(), limit.admit()], [Some(30), Some(0)]);
     }
 }

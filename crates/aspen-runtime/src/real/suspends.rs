@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::runtime::boot_instant::Suspends;
+use crate::boot_instant::Suspends;
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const COUNTS_SUSPENDS: ClockId = ClockId::Boottime;
@@ -26,7 +26,7 @@ fn since_boot() -> Duration {
     Duration::try_from(clock_gettime(COUNTS_SUSPENDS)).unwrap_or_default()
 }
 
-pub(in crate::runtime) fn suspends() -> Suspends {
+pub(crate) fn suspends() -> Suspends {
     #[cfg(feature = "replay")]
     if let Some(suspends) = super::replay::suspends() {
         return suspends;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::runtime::{self, Elapsed, Instant};
+use crate::{Elapsed, Instant};
 
 tokio::task_local! {
     static CURRENT: Progress;
@@ -53,10 +53,10 @@ impl Progress {
 
     /// Records that bytes have moved.
     pub fn advance(&self) {
-        if runtime::planted("fixed-transfer-deadline") {
+        if crate::planted("fixed-transfer-deadline") {
             return;
         }
-        *self.0.last.lock() = Some(runtime::now());
+        *self.0.last.lock() = Some(crate::now());
         if let Some(whole) = &self.0.whole {
             whole.advance();
         }
@@ -77,7 +77,7 @@ impl Progress {
         future: F,
     ) -> Result<F::Output, Elapsed> {
         let mut future = pin!(future);
-        if let Ok(output) = runtime::timeout(timeout, &mut future).await {
+        if let Ok(output) = crate::timeout(timeout, &mut future).await {
             return Ok(output);
         }
         self.extend(timeout, future).await
@@ -93,7 +93,7 @@ impl Progress {
         mut future: Pin<&mut F>,
     ) -> Result<F::Output, Elapsed> {
         while let Some(left) = self.time_left(timeout) {
-            if let Ok(output) = runtime::timeout(left, &mut future).await {
+            if let Ok(output) = crate::timeout(left, &mut future).await {
                 return Ok(output);
             }
         }
@@ -103,7 +103,7 @@ impl Progress {
     fn time_left(&self, timeout: Duration) -> Option<Duration> {
         let end = self.last()?.checked_add(timeout)?;
         let end = self.0.deadline.map_or(end, |deadline| deadline.min(end));
-        end.checked_duration_since(runtime::now()).filter(|left| !left.is_zero())
+        end.checked_duration_since(crate::now()).filter(|left| !left.is_zero())
     }
 }
 
@@ -115,23 +115,23 @@ mod tests {
 
     /// Returns the second at which a transfer times out that stalls after `steps` seconds.
     async fn times_out_at(progress: Progress, steps: u32) -> u64 {
-        let began = runtime::now();
+        let began = crate::now();
         let transfer = async {
             for _ in 0..steps {
-                runtime::sleep(SECOND).await;
+                crate::sleep(SECOND).await;
                 progress.part().advance();
             }
             std::future::pending::<()>().await;
         };
         assert_eq!(progress.timeout(3 * SECOND, transfer).await, Err(Elapsed));
-        runtime::elapsed(began).as_secs()
+        crate::elapsed(began).as_secs()
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_timeout_counts_from_the_last_progress_until_the_deadline() {
         assert_eq!(times_out_at(Progress::default(), 0).await, 3);
         assert_eq!(times_out_at(Progress::default(), 20).await, 23);
-        let limited = Progress::until(runtime::now() + 10 * SECOND);
+        let limited = Progress::until(crate::now() + 10 * SECOND);
         assert_eq!(times_out_at(limited.part(), 20).await, 10);
     }
 }

@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::runtime;
-
 /// A query is slow if it reads this many rows, and this many for each row that it returns.
 const READ_MIN: u64 = 5_000;
 const READ_PER_RETURNED_MIN: u64 = 20;
@@ -53,7 +51,7 @@ impl SlowQuery {
 }
 
 fn admit(kind: String) -> bool {
-    let (mut logged, now) = (LOGGED.lock(), runtime::unix_time_ms());
+    let (mut logged, now) = (LOGGED.lock(), crate::unix_time_ms());
     logged.retain(|_, at| Duration::from_millis(now.abs_diff(*at)) < INTERVAL);
     let is_admitted = logged.len() < KINDS_MAX && !logged.contains_key(&kind);
     if is_admitted {

@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify};
 
-use crate::runtime;
-
 /// Long enough for a burst to pass.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -111,7 +109,7 @@ impl Budget {
         if let Some(permit) = self.take_in_turn(amount) {
             return Ok(permit);
         }
-        let waited = Box::pin(runtime::timeout(PATIENCE, self.wait(amount))).await;
+        let waited = Box::pin(crate::timeout(PATIENCE, self.wait(amount))).await;
         waited.or_else(|_| self.try_take(amount))
     }
 
@@ -129,7 +127,7 @@ impl Budget {
 
     /// Waits until all permits have been returned.
     pub async fn idle(&self) {
-        runtime::wait_until(&self.0.released, || self.used() == 0).await;
+        crate::wait_until(&self.0.released, || self.used() == 0).await;
     }
 
     fn take_own(&self, amount: usize, max: usize) -> Option<Permit> {
@@ -154,7 +152,7 @@ impl Budget {
 
     async fn wait_for_own(&self, amount: usize) -> Permit {
         let _turn = self.0.queue.lock().await;
-        runtime::wait_for(&self.0.released, || self.take_own(amount, self.max().max(amount))).await
+        crate::wait_for(&self.0.released, || self.take_own(amount, self.max().max(amount))).await
     }
 }
 
@@ -211,7 +209,7 @@ mod tests {
     use super::*;
 
     async fn is_waiting(work: impl Future) -> bool {
-        runtime::timeout(PATIENCE, work).await.is_err()
+        crate::timeout(PATIENCE, work).await.is_err()
     }
 
     #[test]

@@ -13,7 +13,6 @@ use tokio::sync::Notify;
 
 use self::budget::PATIENCE;
 pub use self::budget::{Budget, Exhausted, Permit};
-use crate::{ReadError, WriteFailure, runtime};
 
 tokio::task_local! {
     static CURRENT: Option<Arc<RequestMemory>>;
@@ -33,18 +32,6 @@ pub struct OutOfMemory;
 impl From<Exhausted> for OutOfMemory {
     fn from(_: Exhausted) -> Self {
         Self
-    }
-}
-
-impl From<OutOfMemory> for ReadError {
-    fn from(error: OutOfMemory) -> Self {
-        Self::Overloaded(error.to_string())
-    }
-}
-
-impl From<OutOfMemory> for WriteFailure {
-    fn from(error: OutOfMemory) -> Self {
-        Self::Overloaded(error.to_string())
     }
 }
 
@@ -136,7 +123,7 @@ impl RequestMemory {
     async fn wait_for_room(&self, bytes: usize) -> Result<Permit, OutOfMemory> {
         tokio::select! {
             biased;
-            () = runtime::wait_until(&self.grew, || self.held_bytes() > SMALL_BYTES) => {
+            () = crate::wait_until(&self.grew, || self.held_bytes() > SMALL_BYTES) => {
                 Err(OutOfMemory)
             }
             reserved = self.account.held.take(bytes) => Ok(reserved),
@@ -164,7 +151,7 @@ impl RequestMemory {
                 return Ok(response);
             }
             drop((response, staged));
-            let waited = Box::pin(runtime::timeout(PATIENCE, self.wait_for_room(bytes))).await;
+            let waited = Box::pin(crate::timeout(PATIENCE, self.wait_for_room(bytes))).await;
             room = Some(waited.or(Err(OutOfMemory))??);
         }
     }

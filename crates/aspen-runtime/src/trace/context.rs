@@ -6,8 +6,6 @@ use std::str::FromStr;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
-use crate::id::parse_hex;
-
 tokio::task_local! {
     static CURRENT: TraceContext;
 }
@@ -15,13 +13,13 @@ tokio::task_local! {
 /// A position in a distributed trace. Its string form is the value of the `traceparent` header.
 ///
 /// ```
-/// use aspen_core::trace::TraceContext;
+/// use aspen_runtime::trace::TraceContext;
 ///
 /// let header = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 /// let context: TraceContext = header.parse()?;
 /// assert!(context.is_sampled);
 /// assert_eq!(context.to_string(), header);
-/// # Ok::<(), aspen_core::trace::InvalidTraceContext>(())
+/// # Ok::<(), aspen_runtime::trace::InvalidTraceContext>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceContext {
@@ -74,6 +72,10 @@ impl fmt::Display for TraceContext {
         let (trace, parent) = (HEXLOWER.encode(&self.trace_id), HEXLOWER.encode(&self.parent_id));
         write!(f, "00-{trace}-{parent}-{:02x}", u8::from(self.is_sampled))
     }
+}
+
+fn parse_hex<const LEN: usize>(text: &str) -> Option<[u8; LEN]> {
+    data_encoding::HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
 #[cfg(test)]
