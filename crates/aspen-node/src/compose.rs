@@ -23,32 +23,29 @@
 mod bootstrap;
 mod bootstrap_options;
 mod composed_node;
-mod group_source;
 mod lease_homes;
-mod links;
 mod local_channel;
-#[cfg(not(madsim))]
-mod node_net;
 mod open_node;
-mod peer_sink;
 mod running;
+mod subsystems;
+mod tasks;
 
 pub use bootstrap_options::{Founding, InvalidReplication};
 pub use composed_node::ComposedNode;
-pub use group_source::{GroupParts, GroupSource};
-pub use links::Links;
-pub use open_node::{Entry, OpenNode, Parts, Settings};
-pub use peer_sink::PeerSink;
+pub use open_node::{OpenNode, Parts, Settings};
 
+pub use crate::base::group_source::{GroupParts, GroupSource};
 #[doc(hidden)]
-pub use crate::disk_guard::DiskSpace;
-pub use crate::disk_guard::{DiskLimits, DiskProbe, DiskUsage};
+pub use crate::base::incarnation::{AcquaintanceSink, Acquaintances, IncarnationGuard, Lineage};
+pub use crate::base::links::Links;
+pub use crate::base::peer_sink::PeerSink;
+pub use crate::base::peers::join::{Entry, JoinFailure, ask_to_join};
+pub use crate::cluster::placement::PlacementSettings;
 #[doc(hidden)]
-pub use crate::incarnation::{AcquaintanceSink, Acquaintances, IncarnationGuard, Lineage};
-pub use crate::integrity::rebuild_state;
-pub use crate::peers::join::{JoinFailure, ask_to_join};
-pub use crate::placement::PlacementSettings;
+pub use crate::disk::guard::DiskSpace;
+pub use crate::disk::guard::{DiskLimits, DiskProbe, DiskUsage};
+pub use crate::replicas::integrity::rebuild_state;
 
-pub(crate) use open_node::open_group;
 #[cfg(not(madsim))]
 pub(crate) use running::Running;
+pub(crate) use subsystems::Subsystems;

@@ -61,64 +61,42 @@
 #[doc = concat!("```\n", include_str!("../examples/embedded.rs"), "```")]
 struct Example;
 
-pub mod compose;
-pub(crate) mod counters;
-#[cfg(not(madsim))]
-pub(crate) mod monitoring;
+// From the bottom up: each folder imports only those that are listed before it.
+mod base;
+mod disk;
 
-mod audit;
-mod contention;
-mod core;
-#[cfg_attr(madsim, allow(dead_code, reason = "a simulation only recovers directories"))]
-mod data_dir;
-mod disk_guard;
-mod error;
-mod etcd;
-mod incarnation;
-mod integrity;
-mod peers;
-mod placement;
-mod recovery;
-mod registry;
-mod resize;
+mod replicas;
+
+mod cluster;
+
 mod service;
-mod tasks;
-mod upgrade;
-mod watches;
 
-pub use data_dir::DataDirError;
-pub use error::StartError;
-pub use peers::join::JoinFailure;
-pub use recovery::check::{Findings, check_dir};
-pub use recovery::{
+pub mod compose;
+
+mod process;
+
+pub use base::peers::join::JoinFailure;
+pub use disk::data_dir::DataDirError;
+pub use process::error::StartError;
+pub use process::recovery::check::{Findings, check_dir};
+pub use process::recovery::{
     FillReport, GroupReport, Recovery, RecoveryError, RecoveryOutcome, RecoveryReport,
 };
 
 // Everything below is about processes and sockets, which a simulation replaces.
-#[cfg(not(madsim))]
-mod backup_job;
-#[cfg(not(madsim))]
-mod config;
-#[cfg(not(madsim))]
-mod node;
-#[cfg(not(madsim))]
-mod start;
 #[cfg(all(feature = "program", not(madsim)))]
-mod telemetry;
-
-#[cfg(all(feature = "program", not(madsim)))]
-pub use config::Layers;
+pub use process::config::Layers;
 #[cfg(not(madsim))]
-pub use config::{
+pub use process::config::{
     AddressList, Config, ConfigError, DiscoverSetting, LogFormat, PeerList, ReachSetting,
     SecretText, Setting, settings,
 };
 #[cfg(not(madsim))]
-pub use node::{MemoryNode, Node, NodeBuilder};
+pub use process::node::{MemoryNode, Node, NodeBuilder};
 #[cfg(not(madsim))]
-pub use start::{Firewall, init_cluster};
+pub use process::start::{Firewall, init_cluster};
 #[cfg(all(feature = "program", not(madsim)))]
-pub use telemetry::{flush_traces, start_logging};
+pub use process::telemetry::{flush_traces, start_logging};
 
 /// Runs the examples of the page that a registry shows.
 #[cfg(doctest)]

@@ -4,11 +4,13 @@ pub(crate) mod access;
 pub(crate) mod cluster;
 pub(crate) mod cross_shard;
 pub(crate) mod data;
+#[cfg(feature = "etcd")]
+pub(crate) mod etcd_backend;
 mod refusal;
 mod requests;
 mod slow_requests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -21,37 +23,47 @@ use aspen_core::{
 use async_trait::async_trait;
 use futures_util::future::join_all;
 
+use self::access::audit::AuditLog;
 use self::access::named_ticket::NamedTicket;
 use self::access::protected_groups::GuardedRequests;
 use self::cross_shard::all_shards_sql::AllShardsSql;
-pub(crate) use self::data::not_here;
+use self::data::WritePath;
+use self::data::backup::BackupJobState;
 use self::slow_requests::SlowLog;
-use crate::core::Core;
-use crate::counters::foreground::Served;
+use crate::base::core::Core;
+use crate::base::counters::foreground::Served;
+use crate::cluster::membership::join;
+use crate::cluster::placement::PlacementState;
+use crate::cluster::resize::Resizer;
+use crate::cluster::upgrade::UpgradeState;
+use crate::disk::guard::DiskGuard;
+use crate::replicas::health::Health;
+use crate::replicas::integrity::IntegrityState;
+use crate::replicas::watches::Watches;
 
 const UNNAMED: &str = "unnamed ticket";
 
-/// The node's request handler.
+/// The node's request handler. It passes each request on with the parts that its handler uses.
 pub(crate) struct Service {
-    core: Arc<Core>,
+    pub(crate) core: Arc<Core>,
+    pub(crate) audit: Arc<AuditLog>,
+    pub(crate) backup: Arc<BackupJobState>,
+    pub(crate) guard: Arc<DiskGuard>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) integrity: Arc<IntegrityState>,
+    pub(crate) placement: Arc<PlacementState>,
+    pub(crate) resizer: Arc<Resizer>,
+    pub(crate) upgrade: Arc<UpgradeState>,
+    pub(crate) watches: Arc<Watches>,
+    pub(crate) writes: WritePath,
     /// Reads the shards through a client that uses this service, so the two must not keep each
     /// other.
-    all_shards: OnceLock<Weak<AllShardsSql>>,
-    slow_log: SlowLog,
-    quotas: access::scope::Quotas,
+    pub(crate) all_shards: OnceLock<Weak<AllShardsSql>>,
+    pub(crate) slow_log: SlowLog,
+    pub(crate) quotas: access::scope::Quotas,
 }
 
 impl Service {
-    /// A service of a node.
-    pub(crate) fn new(core: Arc<Core>) -> Self {
-        Self {
-            core,
-            all_shards: OnceLock::new(),
-            slow_log: SlowLog::default(),
-            quotas: access::scope::Quotas::default(),
-        }
-    }
-
     /// Answers a read from memory, if nothing is in its way. The caller must be an admin.
     pub(crate) fn read_now(&self, id: GroupId, request: &ReadRequest) -> Option<ReadReply> {
         self.read_now_for(self.core.endpoint, id, request)
@@ -105,7 +117,7 @@ impl Service {
         let timer = self.slow_log.time(&requests);
         let mut batch = data::Batch::default();
         let (mut others, mut encoded) = (Vec::new(), Vec::new());
-        let mut refused = guarded.refuse(&self.core, who).await;
+        let mut refused = guarded.refuse(&self.core, &self.audit, who).await;
         let mut checks = data::checks::BatchChecks::new(&self.core, caller);
         let sender = || (!self.core.directory.is_node(caller.endpoint)).then(|| who.to_owned());
         for (position, request) in requests.into_iter().enumerate() {
@@ -117,7 +129,7 @@ impl Service {
             }
             let permitted = match refused.remove(&position) {
                 Some(refusal) => Err(refusal),
-                None => access::rights::check(&self.core.audit, sender, caller.rights, request),
+                None => access::rights::check(&self.audit, sender, caller.rights, request),
             };
             let request = match permitted.and_then(|request| checks.check(position, request)) {
                 Ok(request) => request,
@@ -129,8 +141,9 @@ impl Service {
             match request {
                 ClientRequest::Read { group, request } => batch.read(position, group, request),
                 ClientRequest::Propose { group, session, mut command } => {
-                    cross_shard::renewed_locks::defer_abort(&self.core, caller, &mut command);
-                    batch.propose(position, group, session, command, &self.core);
+                    let locks = &self.writes.cross_shard.renewed_locks;
+                    locks.defer_abort(&self.core, caller, &mut command);
+                    batch.propose(position, group, session, command, &self.core, &self.writes);
                 }
                 other => others.push((position, other)),
             }
@@ -145,7 +158,7 @@ impl Service {
             responses = timer.timeline.scope(batch.run(self, caller, others)) => responses,
         };
         checks.recheck(&mut responses);
-        for (position, refusal) in guarded.refuse(&self.core, who).await {
+        for (position, refusal) in guarded.refuse(&self.core, &self.audit, who).await {
             responses[position] = refusal;
         }
         self.core.counters.requests.record(began, &responses);
@@ -155,7 +168,7 @@ impl Service {
 }
 
 /// Reads from memory, if that needs no round and passes every check.
-pub(crate) fn read_now(core: &Core, id: GroupId, request: &ReadRequest) -> Option<ReadReply> {
+fn read_now(core: &Core, id: GroupId, request: &ReadRequest) -> Option<ReadReply> {
     let group = core.host.group(id)?;
     let restore = data::closed_shard::RestoreGuard::new(&group);
     let reply = group.read_now(request)?;
@@ -172,7 +185,7 @@ impl RequestHandler for Service {
     }
 
     async fn join(&self, request: JoinRequest) -> JoinReply {
-        cluster::join::admit(&self.core, request).await
+        join::admit(&self.core, &self.placement, request).await
     }
 
     async fn for_ticket(

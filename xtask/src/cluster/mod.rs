@@ -12,7 +12,7 @@ mod identity;
 mod interrupt;
 mod launch;
 mod layout;
-#[path = "../../../crates/aspen-node/src/config/machine_memory.rs"]
+#[path = "../../../crates/aspen-node/src/process/config/machine_memory.rs"]
 mod machine_memory;
 mod next_steps;
 mod node_command;

@@ -7,9 +7,10 @@ use aspen_core::{ClusterController, ControlError, ErrorKind, GroupId, runtime};
 use aspen_sharding::Topology;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
-use super::{Founding, open_group};
-use crate::core::Core;
-use crate::registry::{self, ChangeError, Registry};
+use super::Founding;
+use crate::base::core::Core;
+use crate::base::group_source::open_group;
+use crate::base::registry::{self, ChangeError, Registry};
 
 /// How long to wait before a write that needs a leader is tried again.
 const RETRY_AFTER: Duration = Duration::from_millis(20);

@@ -12,13 +12,12 @@ use aspen_core::{
 use aspen_net::{ClusterUnknown, PeerAddress, Ticket};
 use aspen_raft::{Group, LeaseHomes};
 
-use super::bootstrap;
 use super::lease_homes::ShardLeaseHomes;
 use super::local_channel::LocalChannel;
 use super::running::Running;
-use super::{Founding, JoinFailure, PeerSink};
-use crate::core::Core;
-use crate::incarnation::GuardedHandler;
+use super::{Founding, JoinFailure, PeerSink, Subsystems, bootstrap};
+use crate::base::core::Core;
+use crate::base::incarnation::GuardedHandler;
 use crate::service::Service;
 use crate::service::cross_shard::all_shards_sql::AllShardsSql;
 
@@ -31,7 +30,7 @@ const OVERDUE_KEYS_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node of a cluster, put together from parts. Cloning gives another handle of the same node.
 #[derive(Clone)]
 pub struct ComposedNode {
-    core: Arc<Core>,
+    parts: Arc<Subsystems>,
     service: Arc<Service>,
     running: Arc<Running>,
     client: Arc<Client>,
@@ -39,45 +38,43 @@ pub struct ComposedNode {
     _lease_homes: Arc<ShardLeaseHomes>,
     /// The service asks it for as long as the node exists.
     all_shards_sql: Arc<AllShardsSql>,
-    disk_check_every: Duration,
 }
 
 impl ComposedNode {
-    pub(super) fn new(core: Core, running: Arc<Running>, disk_check_every: Duration) -> Self {
-        let core = Arc::new(core);
-        let service = Arc::new(Service::new(core.clone()));
-        let client = client(&core, &service);
-        let lease_homes = ShardLeaseHomes::new(&core, client.clone());
+    pub(super) fn new(parts: Subsystems, running: Arc<Running>) -> Self {
+        let core = &parts.core;
+        let service = Arc::new(parts.service());
+        let client = client(core, &service);
+        let lease_homes = ShardLeaseHomes::new(core, client.clone());
         core.host.set_lease_homes(Arc::downgrade(&lease_homes) as Weak<dyn LeaseHomes>);
         let all_shards_sql = AllShardsSql::new(client.clone());
         service.set_all_shards(Arc::downgrade(&all_shards_sql));
         let client = Arc::new(client);
         core.host.yield_to(Arc::downgrade(&client) as Weak<dyn aspen_core::KeyValueStore>);
-        core.client.get_or_init(|| Arc::downgrade(&client));
+        parts.cross_shard.shared_snapshots.client.get_or_init(|| Arc::downgrade(&client));
         Self {
-            core,
+            parts: Arc::new(parts),
             service,
             running,
             client,
             _lease_homes: lease_homes,
             all_shards_sql,
-            disk_check_every,
         }
     }
 
     /// Its id.
     pub fn id(&self) -> NodeId {
-        self.core.node
+        self.parts.core.node
     }
 
     /// Its cluster.
     pub fn cluster(&self) -> ClusterId {
-        self.core.cluster
+        self.parts.core.cluster
     }
 
     /// How others reach it.
     pub fn record(&self) -> NodeRecord {
-        self.core.record()
+        self.parts.core.record()
     }
 
     /// Answers clients and joining nodes.
@@ -87,8 +84,8 @@ impl ComposedNode {
 
     /// Answers peers.
     pub fn peers(&self) -> Arc<dyn PeerHandler> {
-        let handler = self.core.host.clone();
-        match self.core.incarnation.clone() {
+        let handler = self.parts.core.host.clone();
+        match self.parts.core.incarnation.clone() {
             Some(guard) => Arc::new(GuardedHandler { guard, handler }),
             None => handler,
         }
@@ -100,24 +97,24 @@ impl ComposedNode {
     /// If one says so. The node must be stopped.
     #[doc(hidden)]
     pub async fn check_incarnation(&self) -> Result<(), JoinFailure> {
-        let Some(guard) = &self.core.incarnation else { return Ok(()) };
-        guard.check(self.core.other_nodes()).await;
+        let Some(guard) = &self.parts.core.incarnation else { return Ok(()) };
+        guard.check(self.parts.core.other_nodes()).await;
         guard.refusal().map_or(Ok(()), |reason| Err(JoinFailure::Refused(reason.clone())))
     }
 
     /// Waits until the node has been removed from the cluster, and has left all of its groups.
     pub async fn removed(&self) {
-        let _ = self.core.has_left.subscribe().wait_for(|has_left| *has_left).await;
+        let _ = self.parts.core.has_left.subscribe().wait_for(|has_left| *has_left).await;
     }
 
     /// Its groups, by id.
     pub fn groups(&self) -> Vec<Arc<Group>> {
-        self.core.host.groups()
+        self.parts.core.host.groups()
     }
 
     /// Where the shards are, as far as this node knows.
     pub fn shards(&self) -> Option<ShardMap> {
-        self.core.topology().map(|topology| ShardMap::from(&*topology))
+        self.parts.core.topology().map(|topology| ShardMap::from(&*topology))
     }
 
     /// The cluster's store, used in process: what this node leads is served without the network,
@@ -136,7 +133,7 @@ impl ComposedNode {
     /// # Errors
     /// As [`super::Links::issue_grant`].
     pub fn ticket(&self, rights: Rights) -> Result<Ticket, ClusterUnknown> {
-        self.core.ticket(rights, None)
+        self.parts.core.ticket(rights, None)
     }
 
     /// Makes this node the first member of the groups of a new cluster. A call that was
@@ -147,18 +144,13 @@ impl ComposedNode {
     /// # Errors
     /// See [`ControlError`].
     pub async fn found(&self, founding: &Founding) -> Result<(), ControlError> {
-        bootstrap::bootstrap(&self.core, founding).await
+        bootstrap::bootstrap(&self.parts.core, founding).await
     }
 
     /// Starts the background tasks. Without a `sink`, what the node learns of its peers is lost
     /// with the process.
     pub fn start_tasks(&self, sink: Option<Arc<dyn PeerSink>>) {
-        self.running.tasks.start_disk_guard(&self.core, self.disk_check_every);
-        self.running.tasks.start_membership(&self.core, sink);
-        self.running.tasks.start_transaction_resolver(&self.core, self.client());
-        self.running.tasks.start(self.core.cross_shard.shared_snapshots.start());
-        self.running.tasks.start_integrity(&self.core, self.client());
-        self.running.tasks.start_resizes(&self.core, self.client());
+        self.parts.start_tasks(&self.running.tasks, &self.client, sink);
     }
 
     /// Starts the node's etcd gateway, without a listener. Call it once, before
@@ -170,18 +162,23 @@ impl ComposedNode {
         urls: Vec<String>,
         mut options: aspen_etcd::GatewayOptions,
     ) -> Arc<aspen_etcd::Gateway> {
-        use crate::etcd::backend::{NodeBackend, default_name};
+        use crate::base::registry::etcd::GatewayRecord;
+        use crate::service::etcd_backend::{NodeBackend, default_name};
 
         let name = name.unwrap_or_else(|| default_name(self.id()));
-        self.core
-            .gateway
-            .record
-            .get_or_init(|| crate::registry::etcd::GatewayRecord { name, urls });
+        let Subsystems { core, audit, guard, gateway: record, .. } = &*self.parts;
+        record.get_or_init(|| GatewayRecord { name, urls });
         // As in etcd, the shortest TTL grows with the time that a failover takes.
-        let failover_s = self.core.host.options().election_ms_max.div_ceil(1_500);
+        let failover_s = core.host.options().election_ms_max.div_ceil(1_500);
         options.min_lease_ttl_s =
             options.min_lease_ttl_s.max(failover_s.try_into().unwrap_or(u32::MAX));
-        let backend = NodeBackend::new(self.core.clone(), self.client());
+        let backend = NodeBackend::new(
+            core.clone(),
+            audit.clone(),
+            guard.clone(),
+            record.clone(),
+            self.client(),
+        );
         let gateway = aspen_etcd::Gateway::new(backend.clone(), options);
         self.running.tasks.start(backend.run());
         self.running.tasks.start(gateway.clone().run());
@@ -191,7 +188,7 @@ impl ComposedNode {
     /// Whether every group that this node is to hold is here, has a leader and has this node as a
     /// member.
     pub fn serves(&self) -> bool {
-        self.core.serves()
+        self.parts.core.serves()
     }
 
     /// Waits until this node is a member of its groups and each of them has a leader. A single node
@@ -220,13 +217,13 @@ impl ComposedNode {
     /// give those under way time to finish. Acknowledged writes are durable without it.
     pub async fn stop(&self) {
         self.close_client().await;
-        self.core.watches.close();
+        self.parts.replicas.watches.close();
         self.running.stop().await;
     }
 
     pub(crate) async fn close_client(&self) {
         self.all_shards_sql.stop();
-        self.core.cross_shard.shared_snapshots.stop().await;
+        self.parts.cross_shard.shared_snapshots.stop().await;
         self.client.close().await;
     }
 
@@ -239,13 +236,18 @@ impl ComposedNode {
     /// The state that its services share.
     #[cfg(not(madsim))]
     pub(crate) fn core(&self) -> &Arc<Core> {
-        &self.core
+        &self.parts.core
+    }
+
+    #[cfg(not(madsim))]
+    pub(crate) fn parts(&self) -> &Arc<Subsystems> {
+        &self.parts
     }
 }
 
 impl std::fmt::Debug for ComposedNode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Core { node, cluster, .. } = &*self.core;
+        let Core { node, cluster, .. } = &*self.parts.core;
         f.debug_struct("ComposedNode")
             .field("id", node)
             .field("cluster", cluster)

@@ -12,8 +12,8 @@ use aspen_raft::LeaseHomes;
 use async_trait::async_trait;
 use futures_util::future::{BoxFuture, join_all};
 
-use crate::core::Core;
-use crate::peers::remote;
+use crate::base::core::Core;
+use crate::base::peers::remote;
 
 /// How long a home may take to answer. Meanwhile its shard lets other leases wait.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,8 +11,8 @@ use aspen_core::{
 use aspen_net::{CallError, PeerAddress};
 use async_trait::async_trait;
 
-use crate::core::Core;
-use crate::counters::requests::RequestLabel;
+use crate::base::core::Core;
+use crate::base::counters::requests::RequestLabel;
 use crate::service::Service;
 
 /// Carries the requests of a client in the node's process: to this node by a call, to others over

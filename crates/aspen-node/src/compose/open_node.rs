@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::request::integrity::Quarantine;
-use aspen_core::{ClusterId, GroupId, NodeRecord, Transport};
+use aspen_core::{GroupId, NodeRecord, Transport};
 use aspen_raft::{Group, OpenError, RaftHost, RaftOptions};
 use aspen_sharding::placement::Zone;
 use aspen_storage::{LogError, RedbLogStore};
@@ -12,17 +11,20 @@ use parking_lot::{Mutex, RwLock};
 
 use super::running::Running;
 use super::{
-    ComposedNode, DiskLimits, DiskProbe, GroupParts, GroupSource, IncarnationGuard, Links,
+    ComposedNode, DiskLimits, DiskProbe, GroupSource, IncarnationGuard, Links, Subsystems,
 };
-use crate::core::Core;
-use crate::counters::NodeCounters;
-use crate::disk_guard::DiskGuard;
-use crate::integrity::{self, IntegrityState};
-use crate::peers::directory::Directory;
-use crate::placement::{PlacementSettings, PlacementState};
-use crate::resize::ResizeProgress;
-use crate::upgrade::{self, UpgradeState};
-use crate::watches::Watches;
+use crate::base::core::Core;
+use crate::base::counters::NodeCounters;
+use crate::base::group_source::open_group;
+use crate::base::peers::directory::Directory;
+use crate::base::peers::join::Entry;
+use crate::cluster::placement::{PlacementSettings, PlacementState};
+use crate::cluster::resize::Resizer;
+use crate::cluster::upgrade::{self, UpgradeState};
+use crate::disk::guard::DiskGuard;
+use crate::replicas::Replicas;
+use crate::replicas::health::Health;
+use crate::replicas::integrity::{self, IntegrityState};
 
 /// The settings of a composed node.
 #[derive(Clone, Debug)]
@@ -52,16 +54,6 @@ pub struct Parts {
     pub source: Arc<dyn GroupSource>,
     /// Tells how full its disk is.
     pub disk: Arc<dyn DiskProbe>,
-}
-
-/// The cluster that a node is in, and the other nodes that it knows there.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// The nodes to begin with, this one among them or not. Other nodes may contact this one only
-    /// while it knows them.
-    pub nodes: Vec<NodeRecord>,
 }
 
 /// A node with its groups open, which is in no cluster yet.
@@ -150,41 +142,57 @@ impl OpenNode {
             return Err(error);
         }
         self.links.set_peers(entry.nodes.clone());
-        let core = Core {
+        let running = self.running.clone();
+        Ok(ComposedNode::new(self.into_subsystems(&own, entry), running))
+    }
+
+    fn into_subsystems(self, own: &NodeRecord, entry: Entry) -> Subsystems {
+        let core = Arc::new(Core {
             node: own.id,
             endpoint: own.endpoint,
             cluster: entry.cluster,
             links: self.links,
             host: self.running.host.clone(),
-            transport: self.transport,
             meta: RwLock::new((self.meta.clone(), self.meta.listen())),
             source: self.source,
-            client: std::sync::OnceLock::new(),
             registry: Default::default(),
             counters: NodeCounters::new(&self.log),
-            cross_shard: Default::default(),
-            backup: Default::default(),
-            audit: Default::default(),
             directory: Directory::new(entry.nodes).guarded_by(self.incarnation.clone()),
             incarnation: self.incarnation,
-            address_changes: Default::default(),
-            guard: Arc::new(DiskGuard::new(self.disk, self.settings.disk, &self.running.host)),
-            contention: Default::default(),
-            watches: Watches::default(),
-            zone: self.settings.zone,
-            placement: PlacementState::new(self.settings.placement),
-            resize: ResizeProgress::default(),
-            growth_notice: Default::default(),
-            upgrade: UpgradeState::new(self.finish_upgrade_after),
-            integrity: IntegrityState::new(self.verify_every),
-            gateway: Default::default(),
-            history: Duration::from_millis(self.settings.raft.history_ms),
             refusal: Mutex::default(),
             has_left: Default::default(),
             lost_files: Default::default(),
+        });
+        let guard = Arc::new(DiskGuard::new(self.disk, self.settings.disk, &core.host));
+        let replicas = Replicas { watches: Arc::default(), contention: Arc::default() };
+        let watches = replicas.watches.clone();
+        let health = Arc::new(Health { watches, certificate_problem: Mutex::default() });
+        let placement = Arc::new(PlacementState::new(self.settings.placement));
+        let resizer = Resizer {
+            guard: guard.clone(),
+            health: health.clone(),
+            placement: placement.clone(),
+            history: Duration::from_millis(self.settings.raft.history_ms),
+            progress: Default::default(),
+            notice: Default::default(),
         };
         core.host.groups().iter().for_each(|group| core.counters.proposals.begin(group.id()));
-        Ok(ComposedNode::new(core, self.running, self.settings.disk_check_every))
+        Subsystems {
+            core,
+            audit: Arc::default(),
+            backup: Arc::default(),
+            cross_shard: Arc::default(),
+            gateway: Arc::default(),
+            guard,
+            health,
+            integrity: Arc::new(IntegrityState::new(self.transport, self.verify_every)),
+            placement,
+            replicas: Arc::new(replicas),
+            resizer: Arc::new(resizer),
+            upgrade: Arc::new(UpgradeState::new(self.finish_upgrade_after)),
+            zone: self.settings.zone,
+            disk_check_every: self.settings.disk_check_every,
+        }
     }
 
     /// Stops the groups.
@@ -215,20 +223,4 @@ async fn open_groups(
         }
     }
     Ok(meta)
-}
-
-/// Opens one group, or quarantines it if it is damaged.
-pub(crate) async fn open_group(
-    host: &RaftHost,
-    source: &dyn GroupSource,
-    group: GroupId,
-    shards: usize,
-) -> Result<Arc<Group>, OpenError> {
-    let GroupParts { group, log, state } = source.open(group, shards).await.inspect_err(|_| {
-        if let Some(reason) = source.damage(group) {
-            tracing::error!(%group, reason, "a damaged replica is quarantined");
-            host.quarantine(Quarantine { group, reason, blocked_by: None });
-        }
-    })?;
-    host.open_group(group, log, state).await
 }

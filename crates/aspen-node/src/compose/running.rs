@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_raft::RaftHost;
 
-use crate::tasks::Tasks;
+use super::tasks::Tasks;
 
 /// The groups and the tasks of a node.
 pub(crate) struct Running {

@@ -1,5 +1,6 @@
 //! Access control: rights, named tickets and their scopes.
 
+pub(crate) mod audit;
 pub(crate) mod credentials;
 pub(crate) mod named_ticket;
 pub(crate) mod protected_groups;

@@ -1,10 +1,8 @@
-//! Requests about the cluster itself: joining, membership and status.
+//! Requests about the cluster itself: membership, placement and status.
 
 pub(crate) mod connect_peer;
 pub(crate) mod control;
-pub(crate) mod join;
 pub(crate) mod node_reports;
-pub(crate) mod replacement;
 pub(crate) mod replication;
 pub(crate) mod status;
 pub(crate) mod transfers;

@@ -6,6 +6,7 @@ pub(crate) mod end_lists;
 pub(crate) mod layer_tables;
 pub(crate) mod logged_forms;
 pub(crate) mod renewed_locks;
+pub(crate) mod resolve_transactions;
 pub(crate) mod shared_snapshots;
 pub(crate) mod unlogged_reads;
 pub(crate) mod waiting_snapshots;

@@ -27,13 +27,22 @@ use self::closed_shard::RestoreGuard;
 use self::contended_writes::{propose_in_turn, refuse_for_reads};
 use super::Service;
 use super::cluster::control;
-use super::cross_shard::client_clocks;
 use super::cross_shard::waiting_snapshots::SnapshotLock;
-use crate::contention::led_shard;
-use crate::core::Core;
-use crate::counters::foreground::Served;
-use crate::disk_guard::{Cost, DiskAdmission};
-use crate::peers::directory::Directory;
+use super::cross_shard::{CrossShardState, client_clocks};
+use crate::base::core::Core;
+use crate::base::counters::foreground::Served;
+use crate::base::locate::{led_shard, not_here, not_here_to_write};
+use crate::base::peers::directory::Directory;
+use crate::disk::guard::{Cost, DiskAdmission, DiskGuard};
+use crate::replicas::contention::Contention;
+use crate::replicas::watches::Watches;
+
+/// The subsystems that check and track a proposal on its way to a group.
+pub(crate) struct WritePath {
+    pub(crate) guard: Arc<DiskGuard>,
+    pub(crate) contention: Arc<Contention>,
+    pub(crate) cross_shard: Arc<CrossShardState>,
+}
 
 /// A batch, sorted by what can share a call. Positions are the requests' places in it.
 #[derive(Default)]
@@ -66,6 +75,7 @@ impl Batch {
         session: Option<SessionStamp>,
         command: Command,
         core: &Core,
+        writes: &WritePath,
     ) {
         // No message can carry an internal command, but a client in this process passes values.
         let admitted = match command {
@@ -75,11 +85,11 @@ impl Batch {
         if let Err(refusal) = admitted {
             return self.answer(position, ClientResponse::Propose(Err(refusal.into())));
         }
-        if let Some(held) = core.cross_shard.waiting_snapshots.overtaken_by(group, &command) {
+        if let Some(held) = writes.cross_shard.waiting_snapshots.overtaken_by(group, &command) {
             return self
                 .answer(position, ClientResponse::Propose(Ok(Reply::Rejected(held.into()))));
         }
-        if let Some(refusal) = refuse_for_reads(core, group, &command) {
+        if let Some(refusal) = refuse_for_reads(core, &writes.contention, group, &command) {
             return self.answer(position, refusal);
         }
         let (positions, proposals) = self.proposals.entry(group).or_default();
@@ -96,10 +106,9 @@ impl Batch {
     ) -> Vec<ClientResponse> {
         let core = &*service.core;
         let reads = self.reads.into_iter().map(|(group, (p, r))| read(core, caller, group, p, r));
-        let writes = self
-            .proposals
-            .into_iter()
-            .map(|(group, proposals)| propose_in_turn(core, caller, group, proposals));
+        let writes = self.proposals.into_iter().map(|(group, proposals)| {
+            propose_in_turn(core, &service.writes, caller, group, proposals)
+        });
         let others = others.into_iter().map(|(position, request)| async move {
             vec![(position, other(service, caller, request).await)]
         });
@@ -142,6 +151,7 @@ async fn read(
 
 pub(super) async fn propose(
     core: &Core,
+    writes: &WritePath,
     id: GroupId,
     positions: Vec<usize>,
     proposals: Vec<Proposal>,
@@ -152,14 +162,14 @@ pub(super) async fn propose(
             let moved = group.state().resize_number().and_then(|_| core.registry().moved(id));
             let locks = proposals.iter().map(|it| SnapshotLock::of(&it.command)).enumerate();
             let locks: Vec<_> = locks.filter_map(|(at, lock)| Some((at, lock?))).collect();
-            let answers = admission::propose(core, &group, proposals).await;
+            let answers = admission::propose(core, &writes.guard, &group, proposals).await;
             for (at, lock) in locks {
                 let reply = answers.get(at).and_then(|answer| answer.as_ref().ok());
-                core.cross_shard.waiting_snapshots.record(id, lock, reply);
+                writes.cross_shard.waiting_snapshots.record(id, lock, reply);
             }
             for answer in &answers {
                 if let Ok(Reply::Rejected(rejection)) = answer {
-                    core.contention.record(id, rejection);
+                    writes.contention.record(id, rejection);
                 }
             }
             answers.into_iter().map(|answer| closed_shard::check_write(moved, answer)).collect()
@@ -176,13 +186,14 @@ pub(super) async fn propose(
 
 pub(super) async fn propose_etcd(
     core: &Core,
+    guard: &DiskGuard,
     caller: Caller,
     ProposeEtcd { session, command }: ProposeEtcd,
 ) -> Result<Result<Reply, WriteError>, RequestError> {
     let stored_bytes = command.stored_bytes();
     let proposing = async {
         let group = etcd_replica(core)?;
-        let mut disk = DiskAdmission::new(&core.guard, &core.host, &group);
+        let mut disk = DiskAdmission::new(guard, &core.host, &group);
         let command = InternalCommand::etcd(command).into();
         disk.admit(Cost::of(&command)).await?;
         core.counters.proposals.add(GroupId::ETCD, 1);
@@ -220,10 +231,10 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
             ClientResponse::Scan(page.map_err(|error| redirect(core, group, error)))
         }
         ClientRequest::Control(request) => {
-            ClientResponse::Control(control::run(core, caller, request).await)
+            ClientResponse::Control(control::run(service, caller, request).await)
         }
         ClientRequest::Watch { group, poll } => {
-            ClientResponse::Watch(watch(core, caller, group, poll).await)
+            ClientResponse::Watch(watch(core, &service.watches, caller, group, poll).await)
         }
         ClientRequest::Lease { group, request } => {
             let answer = lease(core, caller, group, request).await;
@@ -236,7 +247,10 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
             ClientResponse::Sql(sql_all_shards(service, request).await)
         }
         ClientRequest::Validate { group, reads } => {
-            let answer = validate(core, group, |replica| replica.validate(reads)).await;
+            let answer = validate(core, &service.writes.contention, group, |replica| {
+                replica.validate(reads)
+            })
+            .await;
             ClientResponse::Validate(answer.map_err(|error| locate(&core.directory, error)))
         }
         ClientRequest::Parts { group, request } => {
@@ -253,6 +267,7 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
 
 pub(super) async fn validate(
     core: &Core,
+    contention: &Contention,
     id: GroupId,
     check: impl FnOnce(&Group) -> BoxFuture<'_, Result<Validation, ReadError>>,
 ) -> Result<Validation, ReadError> {
@@ -261,7 +276,7 @@ pub(super) async fn validate(
     let answer = check(&group).await;
     restore.check(Consistency::Linearizable)?;
     if let Ok(Validation::Refused(rejection)) = &answer {
-        core.contention.record(id, rejection);
+        contention.record(id, rejection);
     }
     closed_shard::check_read(core, &group, Consistency::Linearizable, answer)
 }
@@ -273,6 +288,7 @@ async fn parts(core: &Core, id: GroupId, request: PartsRequest) -> Result<PartsR
 
 async fn watch(
     core: &Core,
+    watches: &Watches,
     caller: Caller,
     id: GroupId,
     mut poll: WatchPoll,
@@ -293,7 +309,7 @@ async fn watch(
     let polled = tokio::select! {
         biased;
         error = group.stalled() => Err(error.into()),
-        polled = core.watches.poll(&group, caller.endpoint, poll) => polled,
+        polled = watches.poll(&group, caller.endpoint, poll) => polled,
     };
     let reply = polled.map_err(|error| match error {
         WatchPollError::Read(error) => WatchPollError::Read(locate(&core.directory, error)),
@@ -303,7 +319,7 @@ async fn watch(
     let has_told_all = was_past && closed_shard::has_told_all(&group, &reply);
     let Some(moved) = core.registry().moved(id).filter(|_| has_told_all) else { return Ok(reply) };
     // Its watches need the room in the new shards.
-    core.watches.remove(session);
+    watches.remove(session);
     Err(ReadError::Moved(moved).into())
 }
 
@@ -379,21 +395,6 @@ async fn sql_all_shards(service: &Service, request: SqlRequest) -> Result<SqlRep
         Some(all_shards) => all_shards.sql(request).await,
         None => Err(ReadError::Unavailable("the node is starting or stopping".to_owned()).into()),
     }
-}
-
-/// The error that names a node with a group that is not here.
-pub(crate) fn not_here(core: &Core, id: GroupId) -> ReadError {
-    if let Some(damage) = damage::without_source(core, id) {
-        return ReadError::Corrupt(damage);
-    }
-    core.locate_group(id).map_or(ReadError::NoSuchGroup(id), ReadError::NotLeader)
-}
-
-fn not_here_to_write(core: &Core, id: GroupId) -> WriteFailure {
-    if let Some(damage) = damage::without_source(core, id) {
-        return WriteFailure::Unavailable(damage);
-    }
-    core.locate_group(id).map_or(WriteFailure::NoSuchGroup(id), WriteFailure::NotLeader)
 }
 
 /// Sends a read that has met a lock on a follower to the leader, which can hold back new locks.

@@ -24,23 +24,27 @@ use aspen_core::request::upgrade::{
 };
 use aspen_core::request::watch::QueuePolls;
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError};
-use aspen_core::runtime::boxed;
-use aspen_core::{Caller, ErrorKind, GroupId, KeyRange, ReadError, Rights, codec, runtime};
+use aspen_core::runtime::{self, boxed};
+use aspen_core::{Caller, ErrorKind, GroupId, KeyRange, ReadError, Rights, codec};
 
+use super::access::audit::AuditLog;
 use super::access::named_ticket::NamedTicket;
 use super::access::scope::Touches;
 use super::access::{credentials, protected_groups, rights, tickets};
-use super::cluster::{replication, transfers};
-use super::cross_shard::all_shards_sql;
-use super::data::{backup, checks};
+use super::cluster::{node_reports, replication, transfers};
+use super::cross_shard::{
+    all_shards_sql, client_clocks, end_lists, renewed_locks, shared_snapshots, unlogged_reads,
+};
+use super::data::{backup, checks, contended_writes};
 use super::{Service, UNNAMED};
-use crate::core::Core;
-use crate::etcd::keyspace;
-use crate::{contention, counters, integrity, resize, upgrade, watches};
+use crate::base::core::Core;
+use crate::cluster::{etcd_keyspace, resize, upgrade};
+use crate::replicas::{contention, integrity, restores, watches};
 
 /// Maps each type of request to an `async fn(&Core, Caller, R) -> Result<R::Response, _>`.
+/// The fields of the [`Service`] in brackets are passed by reference after the `Core`.
 macro_rules! handlers {
-    ($($request:ty => $handler:path,)+) => {
+    ($($request:ty => $handler:path $([$($($part:ident).+),+])?,)+) => {
         #[cfg(test)]
         const SPECS: &[aspen_core::request::RequestSpec] =
             &[GetReadableRanges::SPEC, SqlStatement::SPEC, $(<$request>::SPEC),+];
@@ -54,18 +58,18 @@ macro_rules! handlers {
         ) -> EncodedResponse {
             let core: &Core = &service.core;
             $(if request.id() == <$request>::SPEC.id {
-                let handle = |decoded| $handler(core, caller, decoded);
-                return serve::<$request, _>(core, ticket, caller, &request, handle).await;
+                let handle = |decoded| $handler(core, $($(&service$(.$part)+,)+)? caller, decoded);
+                return serve::<$request, _>(service, ticket, caller, &request, handle).await;
             })+
             // The only request that is about the caller's ticket.
             if request.id() == GetReadableRanges::SPEC.id {
                 let handle = |GetReadableRanges| std::future::ready(Ok(readable_ranges(ticket)));
-                return serve(core, ticket, caller, &request, handle).await;
+                return serve(service, ticket, caller, &request, handle).await;
             }
             // The only request that reads through the node's own client.
             if request.id() == SqlStatement::SPEC.id {
                 let handle = |statement| all_shards_sql::statement(service, statement);
-                return serve(core, ticket, caller, &request, handle).await;
+                return serve(service, ticket, caller, &request, handle).await;
             }
             Err(RequestError::unsupported())
         }
@@ -75,48 +79,48 @@ macro_rules! handlers {
 handlers! {
     GetBuildInfo => upgrade::build_info,
     GetUpgradeStatus => upgrade::status,
-    FinishUpgrade => upgrade::finish,
-    RequireCapabilities => upgrade::require_here,
+    FinishUpgrade => upgrade::finish [upgrade],
+    RequireCapabilities => upgrade::require_here [upgrade],
     SetVoting => super::cluster::control::set_voting,
     SetReplication => replication::set,
-    GetReplication => replication::status,
-    GetRestoringGroups => backup::restoring_groups,
+    GetReplication => replication::status [placement],
+    GetRestoringGroups => restores::restoring_groups,
     GetGrantedTtls => backup::granted_ttls,
     GetAgedTtls => backup::aged_ttls,
-    GetBackupJob => backup::job,
-    GetTransfers => transfers::report,
+    GetBackupJob => backup::job [backup],
+    GetTransfers => transfers::report [backup, integrity],
     GetCredentialsRevision => credentials::revision,
     GetCredentials => credentials::read,
     RestoreCredentials => credentials::restore,
-    VerifyGroup => integrity::verify_group,
+    VerifyGroup => integrity::verify_group [integrity],
     GetIntegrity => integrity::status,
-    QueuePolls => watches::queue_polls,
-    HasEtcdKeyspace => keyspace::exists,
-    CreateEtcdKeyspace => keyspace::create,
-    ProposeEtcd => super::data::propose_etcd,
+    QueuePolls => watches::queue_polls [watches],
+    HasEtcdKeyspace => etcd_keyspace::exists,
+    CreateEtcdKeyspace => etcd_keyspace::create,
+    ProposeEtcd => super::data::propose_etcd [guard],
     IssueTicket => tickets::issue,
     ReissueTicket => tickets::reissue,
     RevokeTicket => tickets::revoke,
     ListTickets => tickets::list,
     GetCookies => tickets::cookies,
-    GetEtcdAlarms => keyspace::alarms,
-    SwapEtcdAuth => keyspace::swap_auth,
-    TakeTurn => contention::take_turn,
-    ProtectReads => contention::protect_reads,
-    EndClaim => contention::end_claim,
-    GetContendedKeys => contention::contended_keys,
+    GetEtcdAlarms => etcd_keyspace::alarms,
+    SwapEtcdAuth => etcd_keyspace::swap_auth,
+    TakeTurn => contended_writes::take_turn [writes.contention],
+    ProtectReads => contention::protect_reads [writes.contention],
+    EndClaim => contention::end_claim [writes.contention],
+    GetContendedKeys => contention::contended_keys [writes.contention],
     GetLeader => super::cluster::status::leader,
-    GetAilments => super::cluster::status::ailments,
-    GetLatencies => counters::foreground::latencies,
-    GetSpace => resize::space::report,
+    GetAilments => super::cluster::status::ailments [health],
+    GetLatencies => node_reports::latencies,
+    GetSpace => resize::space::report [guard],
     SetGrowth => resize::auto::set_policy,
-    GetGrowth => resize::auto::status,
+    GetGrowth => resize::auto::status [resizer],
     DefragmentEtcd => super::data::defragment_etcd,
-    TakeSnapshot => super::cross_shard::shared_snapshots::take,
-    ValidateNow => super::cross_shard::unlogged_reads::validate_now,
-    RenewLocks => super::cross_shard::renewed_locks::renew,
-    EndTransactions => super::cross_shard::end_lists::end_transactions,
-    GetTime => super::cross_shard::client_clocks::time,
+    TakeSnapshot => shared_snapshots::take [writes.cross_shard.shared_snapshots],
+    ValidateNow => unlogged_reads::validate_now [writes.contention],
+    RenewLocks => renewed_locks::renew [writes.cross_shard.renewed_locks],
+    EndTransactions => end_lists::end_transactions [writes],
+    GetTime => client_clocks::time,
 }
 
 fn readable_ranges(ticket: Option<&NamedTicket>) -> Vec<KeyRange> {
@@ -126,15 +130,15 @@ fn readable_ranges(ticket: Option<&NamedTicket>) -> Vec<KeyRange> {
 
 #[boxed]
 async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>> + Send>(
-    core: &Core,
+    service: &Service,
     ticket: Option<&NamedTicket>,
     caller: Caller,
     request: &EncodedRequest,
     handle: impl FnOnce(R) -> F + Send + 'async_recursion,
 ) -> EncodedResponse {
-    let began = runtime::now();
+    let (core, began) = (&*service.core, runtime::now());
     let responding = async {
-        let request: R = authorize(core, ticket, caller, request)?;
+        let request: R = authorize(core, &service.audit, ticket, caller, request)?;
         checks::require_member(core)?;
         if let Some(group) = request.leader_of().filter(|group| *group == GroupId::ETCD) {
             protected_groups::check(core, caller, group, R::SPEC.rights == Rights::Read).await?;
@@ -151,13 +155,14 @@ async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>
 /// Decodes a request that the caller may make, and writes the audit log.
 fn authorize<R: Touches>(
     core: &Core,
+    audit: &AuditLog,
     ticket: Option<&NamedTicket>,
     caller: Caller,
     request: &EncodedRequest,
 ) -> Result<R, RequestError> {
     let (who, label) = (ticket.map_or(UNNAMED, |ticket| &ticket.who), R::SPEC.label);
     let deny = |reason| {
-        core.audit.denied(who, format_args!("{label}: {reason}"));
+        audit.denied(who, format_args!("{label}: {reason}"));
         ReadError::Denied(reason)
     };
     rights::require(caller.rights, R::SPEC.rights).map_err(deny)?;
@@ -166,7 +171,7 @@ fn authorize<R: Touches>(
         scope.check_target(request.target()).map_err(deny)?;
     }
     if R::SPEC.rights == Rights::Admin && !core.directory.is_node(caller.endpoint) {
-        core.audit.action(who, format_args!("{label}{}", request.target()));
+        audit.action(who, format_args!("{label}{}", request.target()));
     }
     Ok(request)
 }
@@ -183,7 +188,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::counters::requests::REQUESTS;
+    use crate::base::counters::requests::REQUESTS;
 
     #[test]
     fn ids_and_metric_labels_are_unique() {

@@ -8,7 +8,7 @@ use aspen_core::{ClientRequest, GroupId};
 use parking_lot::Mutex;
 use tracing::Span;
 
-use crate::counters::requests::RequestLabel;
+use crate::base::counters::requests::RequestLabel;
 
 /// A request that takes longer is logged.
 const SLOW: Duration = Duration::from_secs(1);
@@ -18,7 +18,7 @@ const LINE_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// When the last line was written, and how many slow requests have had none since.
 #[derive(Default)]
-pub(super) struct SlowLog(Mutex<(Option<Instant>, usize)>);
+pub(crate) struct SlowLog(Mutex<(Option<Instant>, usize)>);
 
 /// Times a batch until it is dropped, which it also is when the caller gives up.
 pub(super) struct BatchTimer<'a> {

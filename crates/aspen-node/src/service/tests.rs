@@ -8,9 +8,9 @@ use aspen_core::{
 use aspen_sharding::{ShardCount, Topology};
 
 use super::access::rights;
-use super::cluster::join::decide;
 use super::data::owners;
-use crate::registry::{Registry, registration};
+use crate::base::registry::{Registry, registration};
+use crate::cluster::membership::join::decide;
 
 const DATA: GroupId = GroupId::shard(ShardId::new(0));
 
@@ -99,7 +99,7 @@ fn a_denial_says_what_is_needed() {
     }
 }
 
-pub(super) fn record(id: u64, key: u8) -> NodeRecord {
+pub(crate) fn record(id: u64, key: u8) -> NodeRecord {
     let addresses = vec!["127.0.0.1:1".to_owned()];
     NodeRecord { id: NodeId::new(id), endpoint: EndpointKey::new([key; 32]), addresses }
 }

@@ -8,10 +8,10 @@ use aspen_core::request::credentials::{
 use aspen_core::{Caller, ErrorKind, Operation, Revision, TicketId, Value, runtime};
 
 use super::scope::keys_of;
-use super::tickets::{NAMED_TICKETS_MAX, lease_owner, validate};
-use crate::core::Core;
-use crate::peers::remote;
-use crate::registry::{self, Registry, etcd, set_ticket};
+use super::tickets::{lease_owner, validate};
+use crate::base::core::Core;
+use crate::base::peers::remote;
+use crate::base::registry::{self, NAMED_TICKETS_MAX, Registry, etcd, set_ticket};
 
 pub(crate) async fn revision(
     core: &Core,
@@ -54,7 +54,7 @@ pub(crate) async fn restore(
     };
     registry::change::<RequestError>(&core.meta(), decide).await?;
     if !credentials.etcd_auth.is_empty() {
-        core.propagate().await;
+        remote::propagate_registry(core).await;
     }
     Ok(())
 }

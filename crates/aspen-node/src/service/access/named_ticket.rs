@@ -14,8 +14,8 @@ use aspen_core::{
 use async_trait::async_trait;
 
 use super::scope::{Afterwards, Reservation, Scope, commit_wait};
-use crate::registry::Registry;
-use crate::registry::freshness::TRUSTED_FOR;
+use crate::base::core::freshness::TRUSTED_FOR;
+use crate::base::registry::Registry;
 use crate::service::Service;
 use crate::service::refusal::Refusal;
 
@@ -39,7 +39,7 @@ impl NamedTicket {
             registry = core.confirmed_registry().await?;
         }
         let Some(record) = registry.ticket(id) else {
-            core.audit.denied(&format!("ticket {id}"), "it is no longer in the registry");
+            service.audit.denied(&format!("ticket {id}"), "it is no longer in the registry");
             return Err(ended("the ticket", "revoked"));
         };
         let (terms, scope) = (record.terms.clone(), Scope::of(record));
@@ -56,7 +56,7 @@ impl NamedTicket {
         else {
             return Ok(registry);
         };
-        self.service.core.audit.denied(&self.who, state);
+        self.service.audit.denied(&self.who, state);
         Err(ended(&self.who, state))
     }
 
@@ -87,7 +87,7 @@ impl NamedTicket {
 
     fn refuse(&self, refusal: Refusal, request: &ClientRequest) -> ClientResponse {
         if let Refusal::Denied(reason) = &refusal {
-            self.service.core.audit.denied(&self.who, reason);
+            self.service.audit.denied(&self.who, reason);
         }
         let response = refusal.answer(request);
         self.service.core.counters.requests.record(runtime::now(), std::slice::from_ref(&response));

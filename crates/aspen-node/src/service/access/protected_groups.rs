@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 
 use aspen_core::{Caller, ClientRequest, ClientResponse, GroupId, ReadError, Rights};
 
+use super::audit::AuditLog;
 use super::rights;
-use crate::core::Core;
-use crate::registry::freshness::CURRENT_FOR;
+use crate::base::core::Core;
+use crate::base::core::freshness::CURRENT_FOR;
 use crate::service::refusal::Refusal;
 
 /// Fails if a group is closed to the caller, or if this node cannot tell.
@@ -71,6 +72,7 @@ impl GuardedRequests {
     pub(crate) async fn refuse(
         &mut self,
         core: &Core,
+        audit: &AuditLog,
         who: &str,
     ) -> BTreeMap<usize, ClientResponse> {
         let (mut verdicts, mut refusals) = (BTreeMap::new(), BTreeMap::new());
@@ -83,7 +85,7 @@ impl GuardedRequests {
             match &verdict {
                 Ok(()) => self.requests.extend(only_reads.then_some((position, group, request))),
                 Err(error) => {
-                    refusals.insert(position, refusal(core, who, error).answer(&request));
+                    refusals.insert(position, refusal(audit, who, error).answer(&request));
                 }
             }
             verdicts.insert((group, only_reads), verdict);
@@ -92,8 +94,8 @@ impl GuardedRequests {
     }
 }
 
-fn refusal(core: &Core, who: &str, error: &ReadError) -> Refusal {
+fn refusal(audit: &AuditLog, who: &str, error: &ReadError) -> Refusal {
     let ReadError::Denied(reason) = error else { return Refusal::Behind(error.to_string()) };
-    core.audit.denied(who, reason);
+    audit.denied(who, reason);
     Refusal::Denied(reason.clone())
 }

@@ -5,7 +5,7 @@ use aspen_core::{
     ResizeRequest, Rights,
 };
 
-use crate::audit::AuditLog;
+use super::audit::AuditLog;
 use crate::service::refusal::Refusal;
 
 /// Lets a request pass, or answers it with a denial. `who` is its sender in the audit log, or

@@ -19,10 +19,11 @@ use aspen_core::{
     WatchPoll,
 };
 
-use crate::registry::Registry;
+use crate::base::registry::Registry;
 use crate::service::Service;
 use crate::service::refusal::Refusal;
-pub(in crate::service) use quotas::{Quotas, Reservation};
+pub(crate) use quotas::Quotas;
+pub(in crate::service) use quotas::Reservation;
 pub(super) use redact::Afterwards;
 pub(in crate::service) use targets::Touches;
 pub(super) use writes::commit_wait;
@@ -114,7 +115,7 @@ impl Scope {
         let mut denied = Vec::new();
         poll.add.retain(|add| {
             let Err(reason) = self.check_range(&add.range) else { return true };
-            service.core.audit.denied(&self.who, &reason);
+            service.audit.denied(&self.who, &reason);
             denied.push((add.id, WatchError::Denied(reason)));
             poll.wait_ms = 0;
             false

@@ -9,12 +9,10 @@ use aspen_core::{Caller, ErrorKind, InvalidRequest, NodeId, Operation, Rights, c
 use aspen_net::Ticket;
 
 use super::scope::keys_of;
-use crate::core::Core;
-use crate::peers::remote;
-use crate::registry::{self, Registry, set_ticket};
+use crate::base::core::Core;
+use crate::base::peers::remote;
+use crate::base::registry::{self, NAMED_TICKETS_MAX, Registry, set_ticket};
 
-/// Every node holds all records in memory. Those of ended tickets make room for new ones.
-pub(crate) const NAMED_TICKETS_MAX: usize = 1_024;
 const TICKET_NAME_BYTES_MAX: usize = 64;
 /// The total length of a ticket's prefixes.
 const TICKET_PREFIX_BYTES_MAX: usize = 4_096;

@@ -6,8 +6,8 @@ use aspen_core::{Caller, ClientRequest, ControlError, ControlRequest, NodeRecord
 use aspen_net::PeerAddress;
 use futures_util::future::{join, join_all};
 
-use crate::core::Core;
-use crate::peers::remote;
+use crate::base::core::Core;
+use crate::base::peers::remote;
 
 /// How long to wait for the connection: less than a client waits for one answer. It asks again.
 const CONNECT_WAIT: Duration = Duration::from_secs(2);

@@ -20,10 +20,11 @@ use aspen_sharding::placement::{DesiredMembers, MoveRequest};
 
 use super::wait_for_members::{wait_for_members, wait_for_shard_members};
 use super::{connect_peer, node_reports, status};
-use crate::core::Core;
-use crate::placement::{ClusterSurvey, removal, survey};
-use crate::registry::{self, ChangeError, Registry};
-use crate::resize;
+use crate::base::core::Core;
+use crate::base::registry::{self, ChangeError, Registry};
+use crate::cluster::placement::{ClusterSurvey, PlacementState, removal, survey};
+use crate::cluster::resize;
+use crate::service::Service;
 
 /// How long a change of membership may take: mostly the time to copy a group's data to a new node.
 /// Longer suits larger data; the request stays in force either way.
@@ -35,11 +36,12 @@ const CHECK_EVERY: Duration = Duration::from_millis(50);
 type Outcome = Result<ControlResponse, ControlError>;
 
 /// Answers one request; the caller's rights were checked.
-pub(crate) async fn run(core: &Core, caller: Caller, request: ControlRequest) -> Outcome {
+pub(crate) async fn run(service: &Service, caller: Caller, request: ControlRequest) -> Outcome {
+    let (core, guard, placement) = (&*service.core, &*service.guard, &*service.placement);
     let outcome = match request {
-        ControlRequest::Status => {
-            Ok(ControlResponse::Status(Box::new(status::status(core, caller).await)))
-        }
+        ControlRequest::Status => Ok(ControlResponse::Status(Box::new(
+            status::status(core, guard, placement, caller).await,
+        ))),
         ControlRequest::Metrics { group } => {
             let metrics = core.host.metrics(group).await?;
             Ok(ControlResponse::Metrics(Box::new(metrics)))
@@ -48,31 +50,36 @@ pub(crate) async fn run(core: &Core, caller: Caller, request: ControlRequest) ->
             limit_grant(caller, rights, ttl_ms).and_then(|grant| ticket(core, grant))
         }
         ControlRequest::Init { group, members } => done(core.host.init(group, members).await),
-        ControlRequest::AddLearner { node } => while_staying(core, add_learner(core, node)).await,
-        ControlRequest::ChangeMembership { voters } => {
-            while_staying(core, change_membership(core, voters)).await
+        ControlRequest::AddLearner { node } => {
+            while_staying(core, add_learner(core, placement, node)).await
         }
-        ControlRequest::RemoveNode { node } => while_staying(core, remove_node(core, node)).await,
+        ControlRequest::ChangeMembership { voters } => {
+            while_staying(core, change_membership(core, placement, voters)).await
+        }
+        ControlRequest::RemoveNode { node } => {
+            while_staying(core, remove_node(core, placement, node)).await
+        }
         ControlRequest::TransferLeader { group, to } => {
             done(core.host.transfer_leader(group, to).await)
         }
         ControlRequest::MoveShard { shard, from, to } => {
             let wanted = MoveRequest { from, to };
-            while_staying(core, placement_requests::move_shard(core, shard, wanted)).await
+            while_staying(core, placement_requests::move_shard(core, placement, shard, wanted))
+                .await
         }
         ControlRequest::BalanceShards => {
-            while_staying(core, placement_requests::balance(core)).await
+            while_staying(core, placement_requests::balance(core, placement)).await
         }
         ControlRequest::DrainNode { node, drain } => {
-            while_staying(core, placement_requests::drain(core, node, drain)).await
+            while_staying(core, placement_requests::drain(core, placement, node, drain)).await
         }
         ControlRequest::NodeReports => {
-            Ok(ControlResponse::NodeReports(node_reports::collect(core, caller).await))
+            Ok(ControlResponse::NodeReports(node_reports::collect(core, guard, caller).await))
         }
         ControlRequest::ConnectPeer { peer } => {
             done(connect_peer::connect(core, caller, peer).await)
         }
-        ControlRequest::Resize(request) => resize::answer(core, request).await,
+        ControlRequest::Resize(request) => resize::answer(core, &service.resizer, request).await,
         ControlRequest::ShardEras => {
             Ok(ControlResponse::ShardEras(core.current_registry().await.eras()))
         }
@@ -134,18 +141,22 @@ pub(crate) async fn set_voting(
 }
 
 /// Waits until a node is a member of its groups, and votes there only if it should.
-async fn add_learner(core: &Core, node: NodeId) -> Outcome {
+async fn add_learner(core: &Core, placement: &PlacementState, node: NodeId) -> Outcome {
     request(core, |registry| require_registered(registry, node).map(|()| Vec::new())).await?;
-    wait_for_all_groups(core, |desired, metrics| match desired.voters.contains(&node) {
+    wait_for_all_groups(core, placement, |desired, metrics| match desired.voters.contains(&node) {
         true => metrics.voters.contains(&node),
         false => !desired.members.contains(&node) || metrics.learners.contains(&node),
     })
     .await
 }
 
-async fn change_membership(core: &Core, voters: BTreeSet<NodeId>) -> Outcome {
+async fn change_membership(
+    core: &Core,
+    placement: &PlacementState,
+    voters: BTreeSet<NodeId>,
+) -> Outcome {
     request(core, |registry| decide_voters(registry, &voters)).await?;
-    wait_for_all_groups(core, |desired, metrics| {
+    wait_for_all_groups(core, placement, |desired, metrics| {
         // A node that is down is promoted when it returns.
         let is_promoted = |it| metrics.voters.contains(it) || !core.links.peer_online(*it);
         desired.voters.iter().all(is_promoted)
@@ -154,7 +165,7 @@ async fn change_membership(core: &Core, voters: BTreeSet<NodeId>) -> Outcome {
     .await
 }
 
-async fn remove_node(core: &Core, node: NodeId) -> Outcome {
+async fn remove_node(core: &Core, placement: &PlacementState, node: NodeId) -> Outcome {
     core.require_meta_leader()?;
     let survey = patient_survey(core).await;
     request(core, |registry| {
@@ -168,7 +179,7 @@ async fn remove_node(core: &Core, node: NodeId) -> Outcome {
     .await?;
     let gone = async {
         wait_until_removed(core, node).await?;
-        wait_for_all_groups(core, |_, it| {
+        wait_for_all_groups(core, placement, |_, it| {
             !it.voters.contains(&node) && !it.learners.contains(&node)
         })
         .await
@@ -272,18 +283,19 @@ fn control_error(error: ChangeError<ControlError>) -> ControlError {
 /// Waits until every group has converged.
 async fn wait_for_all_groups(
     core: &Core,
+    placement: &PlacementState,
     reached: impl Fn(&DesiredMembers, &GroupMetrics) -> bool,
 ) -> Outcome {
-    let registry = placement_requests::wait_until(core, |_| false).await?;
+    let registry = placement_requests::wait_until(core, placement, |_| false).await?;
     let reached_in =
         |group: GroupId, metrics: &GroupMetrics| reached(&registry.desired_members(group), metrics);
     let reached_meta = |metrics: &GroupMetrics| reached_in(GroupId::META, metrics);
     let converged = wait_for_members(&core.meta(), MEMBERSHIP_TIMEOUT, reached_meta).await;
     converged.map_err(|_| late(GroupId::META))?;
-    for placement in registry.live_placements() {
-        let group = placement.group;
+    for shard in registry.live_placements() {
+        let group = shard.group;
         let reached = |metrics: &GroupMetrics| reached_in(group, metrics);
-        let converged = wait_for_shard_members(core, placement, MEMBERSHIP_TIMEOUT, reached).await;
+        let converged = wait_for_shard_members(core, shard, MEMBERSHIP_TIMEOUT, reached).await;
         converged.map_err(|_| late(group))?;
     }
     Ok(ControlResponse::Done)

@@ -1,18 +1,22 @@
 //! Reports of load and latencies, collected from all nodes.
 
+use aspen_core::pacing::ClusterLatencies;
+use aspen_core::request::RequestError;
+use aspen_core::request::growth::GetLatencies;
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, ControlRequest, ControlResponse, GroupId, GroupLoad,
     NodeId, NodeReport, runtime,
 };
 use futures_util::future::{join, join_all};
 
-use crate::core::Core;
-use crate::peers::remote;
+use crate::base::core::Core;
+use crate::base::peers::remote;
+use crate::disk::guard::DiskGuard;
 
 /// The reports for a caller. Another node gets only this node's: it asks all nodes.
-pub(crate) async fn collect(core: &Core, caller: Caller) -> Vec<NodeReport> {
+pub(crate) async fn collect(core: &Core, guard: &DiskGuard, caller: Caller) -> Vec<NodeReport> {
     let others = join_all(core.nodes_to_ask(caller).into_iter().map(|node| ask(core, node)));
-    let (own, others) = join(own_report(core), others).await;
+    let (own, others) = join(own_report(core, guard), others).await;
     let mut reports: Vec<NodeReport> = others.into_iter().flatten().chain([own]).collect();
     reports.sort_by_key(|report| report.node);
     reports
@@ -32,8 +36,8 @@ async fn ask(core: &Core, node: NodeId) -> Option<NodeReport> {
     Some(NodeReport { clock_offset_ms, ..report })
 }
 
-async fn own_report(core: &Core) -> NodeReport {
-    let groups = led_groups(core).await;
+async fn own_report(core: &Core, guard: &DiskGuard) -> NodeReport {
+    let groups = led_groups(core, guard).await;
     let nodes = core.directory.all();
     let peers = || nodes.iter().map(|record| record.id);
     NodeReport {
@@ -55,14 +59,30 @@ async fn own_report(core: &Core) -> NodeReport {
     }
 }
 
-async fn led_groups(core: &Core) -> Vec<GroupLoad> {
+async fn led_groups(core: &Core, guard: &DiskGuard) -> Vec<GroupLoad> {
     let led = core.host.groups().into_iter().filter(|group| group.leader() == Some(core.node));
     let led: Vec<GroupId> = led.map(|group| group.id()).collect();
-    let sizes = core.guard.state_sizes(led.clone()).await;
+    let sizes = guard.state_sizes(led.clone()).await;
     let load = |group| GroupLoad {
         group,
         state_bytes: sizes.get(&group).copied().unwrap_or(0),
         writes_per_s: core.counters.proposals.per_s(group),
     };
     led.into_iter().map(load).collect()
+}
+
+pub(crate) async fn latencies(
+    core: &Core,
+    caller: Caller,
+    request: GetLatencies,
+) -> Result<ClusterLatencies, RequestError> {
+    let (ignored, others) = match request {
+        GetLatencies::All => (None, core.directory.all()),
+        GetLatencies::WithoutCaller => (Some(caller.endpoint), core.directory.all()),
+        GetLatencies::Forwarded(client) => (client.filter(|_| core.is_other_node(caller)), vec![]),
+    };
+    let own = (core.node, core.counters.foreground.report(ignored));
+    let others = others.iter().map(|record| record.id).filter(|node| *node != core.node).collect();
+    let answers = remote::request_all(core, others, &GetLatencies::Forwarded(ignored)).await;
+    Ok(answers.into_iter().flatten().chain([own]).collect())
 }

@@ -9,10 +9,9 @@ use aspen_core::{Caller, NodeId, Operation};
 use aspen_sharding::ShardPlacement;
 use aspen_sharding::placement::ReplicationFactor;
 
-use crate::core::Core;
-use crate::placement::{leaders, replication};
-use crate::registry::{self, Registry};
-use crate::resize::ResizeRecord;
+use crate::base::core::Core;
+use crate::base::registry::{self, Registry, ResizeRecord};
+use crate::cluster::placement::{PlacementState, leaders, replication};
 
 pub(crate) async fn set(
     core: &Core,
@@ -79,6 +78,7 @@ fn shortage(
 
 pub(crate) async fn status(
     core: &Core,
+    state: &PlacementState,
     _: Caller,
     _: GetReplication,
 ) -> Result<ReplicationStatus, RequestError> {
@@ -93,7 +93,7 @@ pub(crate) async fn status(
             && voters.iter().all(|voter| shard.replicas.contains(voter))
     };
     let done = shards.iter().filter(is_done).count();
-    let placement = core.placement.result.lock().status_at(registry.revision);
+    let placement = state.result.lock().status_at(registry.revision);
     let is_done = done == shards.len() && placement.at_rest;
     let shortage = match registry.nodes.len() {
         nodes if nodes < factor.get() => Some(format!(

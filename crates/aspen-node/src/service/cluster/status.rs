@@ -10,40 +10,36 @@ use aspen_core::request::health::{Ailment, GetAilments, GetLeader};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, ClusterStatus, ControlRequest, ControlResponse, GroupId,
     GroupMetrics, GroupRole, GroupStatus, NodeId, NodeRecord, NodeState, NodeStatus,
-    PLACEMENT_LINES_MAX, PlacementStatus, ShardMap, Term, runtime,
+    PLACEMENT_LINES_MAX, PlacementStatus, ShardMap, Term,
 };
 use aspen_net::PeerAddress;
 use aspen_raft::Group;
 use futures_util::future::join_all;
 
-use crate::core::Core;
-use crate::peers::remote;
-use crate::registry::Registry;
+use crate::base::core::Core;
+use crate::base::peers::remote;
+use crate::cluster::placement::PlacementState;
+use crate::disk::guard::DiskGuard;
+use crate::replicas::health::Health;
 
 /// How long a node may take to answer before it counts as offline. All are asked at once, so this
 /// is also about how long a status takes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a report waits for the registry to be read from the disk.
-const REGISTRY_TIMEOUT: Duration = Duration::from_millis(500);
-
-impl Core {
-    /// Like [`Core::current_registry`], but returns the copy in memory if the disk hangs.
-    pub(crate) async fn registry_for_reports(&self) -> Arc<Registry> {
-        let applied = runtime::timeout(REGISTRY_TIMEOUT, self.applied_registry()).await;
-        applied.unwrap_or_else(|_| self.registry())
-    }
-}
-
 /// The status for a caller. Another node gets only this node's part: it asks all nodes.
-pub(crate) async fn status(core: &Core, caller: Caller) -> ClusterStatus {
+pub(crate) async fn status(
+    core: &Core,
+    guard: &DiskGuard,
+    placement: &PlacementState,
+    caller: Caller,
+) -> ClusterStatus {
     if core.is_other_node(caller) {
-        return own_status(core);
+        return own_status(core, guard, placement);
     }
     // The copy in memory is a moment behind: a caller who has just removed a node or moved a shard
     // would not see the change.
     let registry = core.registry_for_reports().await;
-    let own = own_status(core);
+    let own = own_status(core, guard, placement);
     let others = core.known_nodes(&registry).into_values().filter(|record| record.id != core.node);
     let answers = join_all(others.map(|record| ask(core, record))).await;
     let mut status = combine(own, answers);
@@ -65,28 +61,29 @@ pub(crate) async fn leader(
 
 pub(crate) async fn ailments(
     core: &Core,
+    health: &Health,
     caller: Caller,
     request: GetAilments,
 ) -> Result<Vec<(NodeId, Vec<Ailment>)>, RequestError> {
     let mut all = remote::request_all(core, core.nodes_to_ask(caller), &request).await.concat();
-    all.push((core.node, core.ailments()));
+    all.push((core.node, health.ailments(core)));
     all.sort_by_key(|(node, _)| *node);
     Ok(all)
 }
 
-fn own_status(core: &Core) -> ClusterStatus {
+fn own_status(core: &Core, guard: &DiskGuard, placement: &PlacementState) -> ClusterStatus {
     let node = NodeStatus {
         record: core.record(),
         state: NodeState::Online,
         version: Some(VERSION.to_owned()),
-        disk_used_percent: core.guard.measured_percent(),
+        disk_used_percent: guard.measured_percent(),
         zone: None,
     };
     let held = core.host.groups();
     let groups = held.iter().map(|group| GroupStatus { metrics: group.metrics() }).collect();
     let shards = core.topology().map(|topology| ShardMap::from(&*topology));
     let placed =
-        core.leads_meta().then(|| core.placement.result.lock().status_at(core.registry().revision));
+        core.leads_meta().then(|| placement.result.lock().status_at(core.registry().revision));
     let placement = with_log_conflicts(placed, held.iter().flat_map(log_conflicts));
     ClusterStatus { cluster: core.cluster, nodes: vec![node], groups, shards, placement }
 }

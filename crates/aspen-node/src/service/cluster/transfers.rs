@@ -4,19 +4,23 @@ use aspen_core::Caller;
 use aspen_core::request::RequestError;
 use aspen_core::request::transfers::{GetTransfers, NodeTransfers};
 
-use crate::core::Core;
-use crate::peers::remote;
+use crate::base::core::Core;
+use crate::base::peers::remote;
+use crate::replicas::integrity::IntegrityState;
+use crate::service::data::backup::BackupJobState;
 
 pub(crate) async fn report(
     core: &Core,
+    backup: &BackupJobState,
+    integrity: &IntegrityState,
     caller: Caller,
     request: GetTransfers,
 ) -> Result<Vec<NodeTransfers>, RequestError> {
     let others = remote::request_all(core, core.nodes_to_ask(caller), &request).await;
     let own = NodeTransfers {
         node: core.node,
-        backup_bytes: core.backup.progress.base_bytes(),
-        repair: core.integrity.fetch.lock().upgrade().and_then(|fetch| fetch.progress()),
+        backup_bytes: backup.progress.base_bytes(),
+        repair: integrity.fetch.lock().upgrade().and_then(|fetch| fetch.progress()),
     };
     Ok(others.into_iter().flatten().chain([own]).collect())
 }

@@ -13,8 +13,8 @@ use aspen_core::runtime::{self, Elapsed};
 use aspen_raft::Group;
 use aspen_sharding::ShardPlacement;
 
-use crate::core::Core;
-use crate::peers::remote::leader_metrics;
+use crate::base::core::Core;
+use crate::base::peers::remote::leader_metrics;
 
 /// How long to wait before a leader that could not be asked is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(100);

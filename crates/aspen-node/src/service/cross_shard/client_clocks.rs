@@ -11,7 +11,7 @@ use aspen_core::{
     Caller, Command, CommitStep, FINISHED_RECORDS_MAX, GroupId, InvalidRequest, runtime,
 };
 
-use crate::core::Core;
+use crate::base::core::Core;
 
 /// How far ahead of this node's clock a transaction may begin without counting as in the future.
 pub(crate) const CLOCK_AHEAD_MS_MAX: u64 = 5_000;

@@ -5,14 +5,15 @@ use aspen_core::request::RequestError;
 use aspen_core::request::commit::{EndTransactions, TransactionEnd};
 use aspen_core::{Caller, ClientResponse, Command, Proposal, Reply};
 
-use crate::contention::led_shard;
-use crate::core::Core;
-use crate::service::data;
+use crate::base::core::Core;
+use crate::base::locate::led_shard;
+use crate::service::data::{self, WritePath};
 
 /// Proposes the steps without a session, since they can be repeated. After `false`, the client
 /// sends them one by one and so learns what is wrong.
 pub(crate) async fn end_transactions(
     core: &Core,
+    writes: &WritePath,
     caller: Caller,
     EndTransactions { group, ends }: EndTransactions,
 ) -> Result<bool, RequestError> {
@@ -34,6 +35,7 @@ pub(crate) async fn end_transactions(
         }
         proposals.push(Proposal { session: None, command: Command::Commit(end.into()) });
     }
-    let answers = data::propose(core, group, (0..proposals.len()).collect(), proposals).await;
+    let answers =
+        data::propose(core, writes, group, (0..proposals.len()).collect(), proposals).await;
     Ok(answers.iter().all(|(_, it)| matches!(it, ClientResponse::Propose(Ok(Reply::Commit(_))))))
 }

@@ -13,8 +13,8 @@ use aspen_core::runtime::{self, Instant};
 use aspen_core::{Caller, Command, CommitStep, ReadError, TransactionId};
 use parking_lot::Mutex;
 
-use crate::contention::led_shard;
-use crate::core::Core;
+use crate::base::core::Core;
+use crate::base::locate::led_shard;
 
 /// Equal to the default lock timeout, so a dead coordinator blocks others no longer than usual.
 const RENEWED_FOR: Duration = Duration::from_secs(3);
@@ -47,6 +47,18 @@ impl RenewedLocks {
         until.is_some_and(|until| runtime::now() < *until)
     }
 
+    /// Turns a client's abort of a renewed transaction into a query for its outcome. A scoped ticket's
+    /// renewals bind only that ticket, so that it cannot lock others out.
+    pub(crate) fn defer_abort(&self, core: &Core, caller: Caller, command: &mut Command) {
+        if let Command::Commit(CommitStep::Resolve { id, abort }) = command
+            && self.contains(id)
+            && TicketTag::of(caller.endpoint.as_bytes()) == TicketTag::of(&id.nonce)
+            && !core.directory.is_node(caller.endpoint)
+        {
+            *abort = false;
+        }
+    }
+
     pub(crate) fn drop_expired(&self) {
         self.0.lock().retain(|_, renewed| {
             renewed.retain(|_, until| runtime::now() < *until);
@@ -57,6 +69,7 @@ impl RenewedLocks {
 
 pub(crate) async fn renew(
     core: &Core,
+    locks: &RenewedLocks,
     caller: Caller,
     RenewLocks { group, id }: RenewLocks,
 ) -> Result<(), RequestError> {
@@ -64,19 +77,7 @@ pub(crate) async fn renew(
         return Err(RequestError::invalid("group: expected a shard"));
     }
     led_shard(core, group)?;
-    Ok(core.cross_shard.renewed_locks.insert(TicketTag::of(caller.endpoint.as_bytes()), id)?)
-}
-
-/// Turns a client's abort of a renewed transaction into a query for its outcome. A scoped ticket's
-/// renewals bind only that ticket, so that it cannot lock others out.
-pub(crate) fn defer_abort(core: &Core, caller: Caller, command: &mut Command) {
-    if let Command::Commit(CommitStep::Resolve { id, abort }) = command
-        && core.cross_shard.renewed_locks.contains(id)
-        && TicketTag::of(caller.endpoint.as_bytes()) == TicketTag::of(&id.nonce)
-        && !core.directory.is_node(caller.endpoint)
-    {
-        *abort = false;
-    }
+    Ok(locks.insert(TicketTag::of(caller.endpoint.as_bytes()), id)?)
 }
 
 #[cfg(all(test, not(madsim)))]

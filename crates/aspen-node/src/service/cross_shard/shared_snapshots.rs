@@ -5,25 +5,24 @@
 //! only a round that starts after its request has arrived.
 
 use std::collections::BTreeMap;
-use std::sync::Weak;
+use std::sync::{OnceLock, Weak};
 use std::time::Duration;
 
-use aspen_client::ShardClient;
 use aspen_client::txn::{CommitOptions, CrossShardStore};
+use aspen_client::{Client, ShardClient};
 use aspen_core::access::KeySet;
 use aspen_core::request::snapshot::TakeSnapshot;
 use aspen_core::request::{Request, RequestError};
-use aspen_core::runtime::JoinHandle;
+use aspen_core::runtime::{self, JoinHandle};
 use aspen_core::{
     Caller, ErrorKind, GroupId, RANGE_LOCKS_MAX, ShardId, ShardMap, WriteError, WriteFailure,
-    runtime,
 };
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{RwLock, mpsc, oneshot};
 
-use crate::core::Core;
+use crate::base::core::Core;
 
 const SNAPSHOTS_WAITING_MAX: usize = 4096;
 
@@ -44,6 +43,8 @@ type Taken = <TakeSnapshot as Request>::Response;
 /// The queue of callers, while the node is running.
 #[derive(Default)]
 pub(crate) struct SharedSnapshots {
+    /// The node's own client, which holds this state in turn.
+    pub(crate) client: OnceLock<Weak<Client>>,
     queue: Mutex<Option<mpsc::Sender<SnapshotCaller>>>,
     /// Shared by all callers until they have their response.
     serving: RwLock<()>,
@@ -88,9 +89,10 @@ fn not_running() -> RequestError {
 /// Returns the store, if `group` is one of its current shards.
 fn store_with(
     core: &Core,
+    snapshots: &SharedSnapshots,
     group: GroupId,
 ) -> Result<Option<CrossShardStore<ShardClient>>, RequestError> {
-    let client = core.client.get().and_then(Weak::upgrade).ok_or_else(not_running)?;
+    let client = snapshots.client.get().and_then(Weak::upgrade).ok_or_else(not_running)?;
     let topology = core.topology().ok_or_else(not_running)?;
     if !topology.shards().iter().any(|placement| placement.group == group) {
         return Ok(None);
@@ -100,10 +102,11 @@ fn store_with(
 
 pub(crate) async fn take(
     core: &Core,
+    snapshots: &SharedSnapshots,
     _: Caller,
     request: TakeSnapshot,
 ) -> Result<Taken, RequestError> {
-    let Some(store) = store_with(core, request.group)? else {
+    let Some(store) = store_with(core, snapshots, request.group)? else {
         let behind =
             || RequestError::new(ErrorKind::Refresh, "the node does not know these shards");
         let moved = core.registry().moved(request.group).ok_or_else(behind)?;
@@ -118,14 +121,9 @@ pub(crate) async fn take(
     let allowance_ms = 2 * core.slow_disk_allowance().as_millis() as u64;
     options.lock_ms = (options.lock_ms + allowance_ms).min(options.wait_ms);
     let store = store.with_options(options).map_err(WriteError::from)?;
-    let _serving =
-        core.cross_shard.shared_snapshots.serving.try_read().map_err(|_| not_running())?;
+    let _serving = snapshots.serving.try_read().map_err(|_| not_running())?;
     let (response, taken) = oneshot::channel();
-    let sent = core.cross_shard.shared_snapshots.queue()?.try_send(SnapshotCaller {
-        request,
-        store,
-        response,
-    });
+    let sent = snapshots.queue()?.try_send(SnapshotCaller { request, store, response });
     sent.map_err(|error| match error {
         TrySendError::Full(_) => RequestError::new(
             ErrorKind::Retry,
@@ -135,7 +133,7 @@ pub(crate) async fn take(
     })?;
     let taken = taken.await.map_err(|_| not_running())?;
     // The caller would take the error of this node's closed client as final.
-    core.cross_shard.shared_snapshots.queue().map(|_| taken)
+    snapshots.queue().map(|_| taken)
 }
 
 async fn run_rounds(mut queue: mpsc::Receiver<SnapshotCaller>) {

@@ -8,18 +8,19 @@ use aspen_core::{
 };
 use aspen_raft::Group;
 
-use crate::core::Core;
-use crate::counters::table_fill::leases_in_memory;
-use crate::disk_guard::{Cost, DiskAdmission};
+use crate::base::core::Core;
+use crate::disk::guard::{Cost, DiskAdmission, DiskGuard};
+use crate::replicas::health::table_fill::leases_in_memory;
 use crate::service::cross_shard::logged_forms;
 
 /// Proposes the commands for which there is room, and returns all results in order.
 pub(super) async fn propose(
     core: &Core,
+    guard: &DiskGuard,
     group: &Group,
     mut proposals: Vec<Proposal>,
 ) -> Vec<Result<Reply, WriteError>> {
-    let mut disk = DiskAdmission::new(&core.guard, &core.host, group);
+    let mut disk = DiskAdmission::new(guard, &core.host, group);
     let (mut reserved, mut refusals) = (Vec::new(), Vec::new());
     let leases = OnceLock::new();
     for (place, Proposal { command, .. }) in proposals.iter().enumerate() {

@@ -1,17 +1,13 @@
 //! Handlers of the requests for backups and restores.
 
-use std::collections::BTreeSet;
-
 use aspen_core::request::RequestError;
-use aspen_core::request::backup::{
-    BackupJob, GetAgedTtls, GetBackupJob, GetGrantedTtls, GetRestoringGroups,
-};
-use aspen_core::{Caller, ErrorKind, GroupId, NodeId};
+use aspen_core::request::backup::{BackupJob, GetAgedTtls, GetBackupJob, GetGrantedTtls};
+use aspen_core::{Caller, ErrorKind};
 
 use super::damage;
-use super::not_here;
-use crate::core::Core;
-use crate::peers::remote;
+use crate::base::core::Core;
+use crate::base::locate::not_here;
+use crate::base::peers::remote;
 
 /// What this node knows of the cluster's backup job.
 #[derive(Default)]
@@ -55,25 +51,11 @@ pub(crate) async fn aged_ttls(
 
 pub(crate) async fn job(
     core: &Core,
+    backup: &BackupJobState,
     caller: Caller,
     request: GetBackupJob,
 ) -> Result<Option<BackupJob>, RequestError> {
-    let own = core.backup.job.lock().clone();
+    let own = backup.job.lock().clone();
     let others = remote::request_all(core, core.nodes_to_ask(caller), &request).await;
     Ok(others.into_iter().flatten().chain(own).max_by_key(|job| job.restorable_ms))
-}
-
-pub(crate) async fn restoring_groups(
-    core: &Core,
-    caller: Caller,
-    _: GetRestoringGroups,
-) -> Result<Vec<GroupId>, RequestError> {
-    Ok(restoring(core, core.nodes_to_ask(caller)).await)
-}
-
-/// Returns the groups that a restore has closed, of those that this node or one of `others` leads.
-pub(crate) async fn restoring(core: &Core, others: Vec<NodeId>) -> Vec<GroupId> {
-    let others = remote::request_all(core, others, &GetRestoringGroups).await.into_iter().flatten();
-    let own = core.host.groups().into_iter().filter(|it| it.is_being_restored()).map(|it| it.id());
-    own.chain(others).collect::<BTreeSet<_>>().into_iter().collect()
 }

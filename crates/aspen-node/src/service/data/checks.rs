@@ -17,8 +17,8 @@ use aspen_raft::Group;
 
 use super::damage::DisputeGuard;
 use super::owners;
-use crate::core::Core;
-use crate::registry::Registry;
+use crate::base::core::Core;
+use crate::base::registry::Registry;
 use crate::service::access::rights;
 use crate::service::refusal::Refusal;
 

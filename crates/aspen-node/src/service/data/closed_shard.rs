@@ -10,8 +10,8 @@ use aspen_core::{
 use aspen_raft::Group;
 
 use super::owners::is_past_state;
-use crate::core::Core;
-use crate::registry::GroupEra;
+use crate::base::core::Core;
+use crate::base::registry::GroupEra;
 
 /// What callers are told while the keys of a shard move.
 const MOVING: &str = "the keys of the shard are moving to other shards; it takes a moment";

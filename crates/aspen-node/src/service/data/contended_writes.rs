@@ -3,15 +3,21 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use aspen_core::request::RequestError;
+use aspen_core::request::contention::TakeTurn;
+use aspen_core::turn::Grant;
 use aspen_core::{
     Caller, ClientResponse, Command, CommitStep, GroupId, LOCK_MS_MAX, LockHeld, Proposal,
     Rejection, Reply, TransactionId, WriteError, WriteFailure, runtime,
 };
 use futures_util::future::join;
 
-use super::{Answers, propose};
-use crate::contention::{held_back, led_shard};
-use crate::core::Core;
+use super::{Answers, WritePath, propose};
+use crate::base::core::Core;
+use crate::base::held_back::held_back;
+use crate::base::locate::led_shard;
+use crate::replicas::contention::{self, Contention};
+use crate::service::read_now;
 
 /// How long a write waits here before its client is told to try again. The other writes of its
 /// batch are answered only after that.
@@ -22,17 +28,18 @@ type Proposals = (Vec<usize>, Vec<Proposal>);
 /// Proposes the writes at these positions of a batch, unless a protection keeps them out.
 pub(crate) async fn propose_in_turn(
     core: &Core,
+    writes: &WritePath,
     caller: Caller,
     group: GroupId,
     (positions, proposals): Proposals,
 ) -> Answers {
-    let (contention, owner) = (&core.contention, caller.endpoint);
+    let (contention, owner) = (&writes.contention, caller.endpoint);
     let turns = contention.turns_of(group, owner, positions.iter().copied().zip(&proposals));
     let answers = if contention.protections.is_empty() || led_shard(core, group).is_err() {
-        propose(core, group, positions, proposals).await
+        propose(core, writes, group, positions, proposals).await
     } else {
         // Boxed, so that other writes do not pay for the size of this future.
-        Box::pin(propose_around(core, caller, group, (positions, proposals))).await
+        Box::pin(propose_around(core, writes, caller, group, (positions, proposals))).await
     };
     // Waiting for the client to end its turn would idle the keys for a round trip.
     for (position, id) in turns {
@@ -44,8 +51,14 @@ pub(crate) async fn propose_in_turn(
     answers
 }
 
-async fn propose_around(core: &Core, caller: Caller, group: GroupId, all: Proposals) -> Answers {
-    let protections = &core.contention.protections;
+async fn propose_around(
+    core: &Core,
+    writes: &WritePath,
+    caller: Caller,
+    group: GroupId,
+    all: Proposals,
+) -> Answers {
+    let protections = &writes.contention.protections;
     let is_held = |proposal: &Proposal| {
         let write = proposal.command.transaction();
         write.is_some_and(|write| {
@@ -61,16 +74,16 @@ async fn propose_around(core: &Core, caller: Caller, group: GroupId, all: Propos
     };
     let [free, held] = partition(all);
     let delayed = async {
-        core.contention.counters.delayed_writes.fetch_add(held.1.len() as u64, Relaxed);
+        writes.contention.counters.delayed_writes.fetch_add(held.1.len() as u64, Relaxed);
         let released = runtime::wait_until(&protections.ended, || !held.1.iter().any(is_held));
         let _ = runtime::timeout(PROTECTION_PATIENCE, released).await;
         let [free, held] = partition(held);
-        let mut answers = propose(core, group, free.0, free.1).await;
+        let mut answers = propose(core, writes, group, free.0, free.1).await;
         let refusals = held.1.iter().map(|proposal| refusal(group, &proposal.command));
         answers.extend(held.0.into_iter().zip(refusals));
         answers
     };
-    let (mut answers, delayed) = join(propose(core, group, free.0, free.1), delayed).await;
+    let (mut answers, delayed) = join(propose(core, writes, group, free.0, free.1), delayed).await;
     answers.extend(delayed);
     answers
 }
@@ -78,12 +91,13 @@ async fn propose_around(core: &Core, caller: Caller, group: GroupId, all: Propos
 /// Refuses a prepare that would keep a waiting read from getting a clean revision.
 pub(crate) fn refuse_for_reads(
     core: &Core,
+    contention: &Contention,
     group: GroupId,
     command: &Command,
 ) -> Option<ClientResponse> {
     let Command::Commit(CommitStep::Prepare { transaction, .. }) = command else { return None };
     core.host.group(group)?.holds_back_prepare(transaction).then(|| {
-        core.contention.counters.delayed_writes.fetch_add(1, Relaxed);
+        contention.counters.delayed_writes.fetch_add(1, Relaxed);
         refusal(group, command)
     })
 }
@@ -103,4 +117,14 @@ fn refusal(group: GroupId, command: &Command) -> ClientResponse {
         _ => held_back(),
     };
     ClientResponse::Propose(Err(WriteError::not_applied(failure)))
+}
+
+/// Waits for a turn. The values that come with it pass the checks of any other read.
+pub(crate) async fn take_turn(
+    core: &Core,
+    contention: &Contention,
+    caller: Caller,
+    request: TakeTurn,
+) -> Result<Option<Grant>, RequestError> {
+    contention::take_turn(core, contention, caller, request, read_now).await
 }

@@ -10,7 +10,7 @@ use aspen_core::{
 };
 use aspen_raft::Group;
 
-use crate::core::Core;
+use crate::base::core::Core;
 use crate::service::refusal::Refusal;
 
 /// Sends the client to another node, if there is one.
@@ -35,14 +35,6 @@ pub(crate) fn redirect_response(core: &Core, mut response: ClientResponse) -> Cl
         *error = redirect(core, error.clone());
     }
     response
-}
-
-/// Describes the quarantine of a replica that is the only one, or that no other has rebuilt.
-pub(crate) fn without_source(core: &Core, group: GroupId) -> Option<String> {
-    let quarantine = core.host.quarantine_of(group)?;
-    let is_alone =
-        core.locate_group(group).map_or(core.directory.all().len() <= 1, |it| it.leader.is_none());
-    (is_alone || quarantine.blocked_by.is_some()).then(|| quarantine.to_string())
 }
 
 /// Refuses to read or change the current state of a disputed shard: the answer may be wrong, and a

@@ -6,7 +6,7 @@
 use aspen_core::{ClientRequest, GroupId, LeaseId, LeaseRequest};
 use futures_util::future::join_all;
 
-use crate::core::Core;
+use crate::base::core::Core;
 
 pub(crate) struct KeepAlives(Vec<(GroupId, Vec<LeaseId>)>);
 

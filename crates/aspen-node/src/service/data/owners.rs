@@ -9,7 +9,7 @@ use aspen_core::{
 };
 use aspen_sharding::Topology;
 
-use crate::registry::{GroupEra, Registry};
+use crate::base::registry::{GroupEra, Registry};
 use crate::service::refusal::Refusal;
 
 /// Lets a request pass, or answers it with the owner of a key. Watches, leases and queries are of

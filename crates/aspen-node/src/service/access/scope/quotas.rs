@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::Scope;
 use super::lease_credit::{Credit, SharedCredit};
-use crate::core::Core;
+use crate::base::core::Core;
 use crate::service::refusal::Refusal;
 
 const SCOPED_PINS_MAX: usize = 16;
@@ -39,7 +39,7 @@ type Account = (LeaseOwner, Option<GroupId>, Resource);
 
 /// What the scopes use on one node.
 #[derive(Default)]
-pub(in crate::service) struct Quotas {
+pub(crate) struct Quotas {
     in_flight: Mutex<BTreeMap<Account, usize>>,
     credits: Mutex<BTreeMap<(LeaseOwner, GroupId), Arc<LeaseAccount>>>,
 }

@@ -9,7 +9,7 @@ use aspen_core::{
 use aspen_sharding::Router;
 
 use super::{Scope, Verdict};
-use crate::registry::{GroupEra, Registry};
+use crate::base::registry::{GroupEra, Registry};
 use crate::service::cross_shard::client_clocks::CLOCK_AHEAD_MS_MAX;
 use crate::service::refusal::Refusal;
 

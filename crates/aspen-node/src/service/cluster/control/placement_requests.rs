@@ -8,14 +8,19 @@ use aspen_sharding::ShardPlacement;
 use aspen_sharding::placement::MoveRequest;
 
 use super::{CHECK_EVERY, MEMBERSHIP_TIMEOUT, Outcome, late, request, require_registered};
-use crate::core::Core;
-use crate::peers::remote;
-use crate::placement::placement_name;
-use crate::registry::{self, Registry};
+use crate::base::core::Core;
+use crate::base::peers::remote;
+use crate::base::registry::{self, Registry};
+use crate::cluster::placement::{PlacementState, placement_name};
 use crate::service::cluster::wait_for_members::wait_for_shard_members;
 
 /// Moves a replica, and waits until the new node is a member of its group and the old one is not.
-pub(super) async fn move_shard(core: &Core, shard: ShardId, wanted: MoveRequest) -> Outcome {
+pub(super) async fn move_shard(
+    core: &Core,
+    state: &PlacementState,
+    shard: ShardId,
+    wanted: MoveRequest,
+) -> Outcome {
     request(core, |registry| {
         check_move(registry, shard, &wanted)?;
         Ok(vec![registry::set_move_request(shard, Some(&wanted))])
@@ -25,9 +30,9 @@ pub(super) async fn move_shard(core: &Core, shard: ShardId, wanted: MoveRequest)
         let holds = |node| find(registry, shard).is_some_and(|it| it.replicas.contains(&node));
         holds(wanted.to) && !holds(wanted.from)
     };
-    let registry = wait_until(core, is_there).await?;
+    let registry = wait_until(core, state, is_there).await?;
     let placement = find(&registry, shard).filter(|_| is_there(&registry));
-    let placement = placement.ok_or_else(|| held_up(core, &format!("shard {shard}")))?;
+    let placement = placement.ok_or_else(|| held_up(state, &format!("shard {shard}")))?;
     let reached =
         |metrics: &GroupMetrics| is_member(metrics, wanted.to) && !is_member(metrics, wanted.from);
     let moved = wait_for_shard_members(core, placement, MEMBERSHIP_TIMEOUT, reached).await;
@@ -35,12 +40,12 @@ pub(super) async fn move_shard(core: &Core, shard: ShardId, wanted: MoveRequest)
 }
 
 /// Drops the requests to move single shards, and waits until replicas are balanced.
-pub(super) async fn balance(core: &Core) -> Outcome {
+pub(super) async fn balance(core: &Core, state: &PlacementState) -> Outcome {
     request(core, |registry| {
         Ok(registry.moves.keys().map(|shard| registry::set_move_request(*shard, None)).collect())
     })
     .await?;
-    let registry = wait_until(core, |_| false).await?;
+    let registry = wait_until(core, state, |_| false).await?;
     wait_for_all_shards(core, &registry, |placement, metrics| {
         let mut members = metrics.voters.iter().chain(&metrics.learners);
         members.all(|node| registry.places_on(placement, *node))
@@ -50,7 +55,12 @@ pub(super) async fn balance(core: &Core) -> Outcome {
 }
 
 /// Marks a node as draining, and waits until it holds no shard; or removes the mark.
-pub(super) async fn drain(core: &Core, node: NodeId, drain: bool) -> Outcome {
+pub(super) async fn drain(
+    core: &Core,
+    state: &PlacementState,
+    node: NodeId,
+    drain: bool,
+) -> Outcome {
     request(core, |registry| {
         require_registered(registry, node)?;
         // Draining again must not cancel a removal.
@@ -61,9 +71,9 @@ pub(super) async fn drain(core: &Core, node: NodeId, drain: bool) -> Outcome {
     if !drain {
         return Ok(ControlResponse::Done);
     }
-    let registry = wait_until(core, |registry| held_by(registry, node).is_none()).await?;
+    let registry = wait_until(core, state, |registry| held_by(registry, node).is_none()).await?;
     if let Some(placement) = held_by(&registry, node) {
-        return Err(held_up(core, &placement_name(placement)));
+        return Err(held_up(state, &placement_name(placement)));
     }
     wait_for_all_shards(core, &registry, |placement, metrics| {
         match registry.serves_gateway(placement.group, node) {
@@ -82,11 +92,12 @@ fn held_by(registry: &Registry, node: NodeId) -> Option<&ShardPlacement> {
 /// Waits until the registry is as expected, or placement has nothing to do on it; returns it.
 pub(super) async fn wait_until(
     core: &Core,
+    state: &PlacementState,
     reached: impl Fn(&Registry) -> bool,
 ) -> Result<Registry, ControlError> {
     let waited = runtime::timeout(MEMBERSHIP_TIMEOUT, async {
         loop {
-            let at_rest = core.placement.result.lock().at_rest;
+            let at_rest = state.result.lock().at_rest;
             let rests_elsewhere = rests_on_new_leader(core).await;
             let newest = Registry::load(&core.meta(), Consistency::Linearizable).await;
             if let Ok(registry) = newest
@@ -130,9 +141,9 @@ fn is_member(metrics: &GroupMetrics, node: NodeId) -> bool {
 }
 
 /// The error for a shard that is not as requested although placement has nothing to do.
-fn held_up(core: &Core, name: &str) -> ControlError {
+fn held_up(state: &PlacementState, name: &str) -> ControlError {
     let prefix = format!("{name}: ");
-    let status = core.placement.result.lock().status.clone();
+    let status = state.result.lock().status.clone();
     let reason = status.blocked.into_iter().find(|line| line.starts_with(&prefix));
     let reason = reason.unwrap_or_else(|| format!("{prefix}its replicas are not in place yet"));
     ControlError::Unavailable(format!("{reason}; the request stays in force while it can be met"))

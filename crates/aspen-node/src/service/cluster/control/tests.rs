@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use aspen_core::{Caller, ControlError, EndpointKey, NodeId, NodeRecord, Rights, runtime};
 
 use super::{SetVoting, decide_voters, decide_voting, limit_grant};
-use crate::registry::{Registry, set_voters};
+use crate::base::registry::{Registry, set_voters};
 
 fn record(id: u64) -> NodeRecord {
     NodeRecord { id: NodeId::new(id), endpoint: EndpointKey::new([1; 32]), addresses: vec![] }
