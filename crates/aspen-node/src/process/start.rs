@@ -31,7 +31,7 @@ use self::memory::NodeMemory;
 use self::peer_files::PeerFiles;
 use self::storage::Storage;
 use super::{backup_job, monitoring as ops, recovery};
-use crate::base::peers::join::succeeds;
+use crate::base::peers::join::{join_backoff, succeeds};
 use crate::cluster::membership::peers::save_ticket;
 use crate::compose::{
     self, ComposedNode, DiskLimits, DiskProbe, GroupSource, Links, OpenNode, PeerSink,
@@ -209,8 +209,7 @@ impl Started {
         self.config.id = id;
         drop(network);
         self.close_network().await;
-        let (mut backoff, deadline) =
-            (runtime::Backoff::new(100, 2_000), runtime::now() + REBIND_TIMEOUT);
+        let (mut backoff, deadline) = (join_backoff(), runtime::now() + REBIND_TIMEOUT);
         loop {
             match self.open_network().await {
                 Err(StartError::Bind(_)) if backoff.wait(deadline).await => {}

@@ -18,6 +18,11 @@ const REDIRECTS_MAX: usize = 4;
 /// the configured id of a data directory follows from it.
 const REPLACEMENT_ID_STEP: u64 = 1_000_000;
 
+/// Returns the pauses between the attempts of a starting node to find or join its cluster.
+pub(crate) fn join_backoff() -> runtime::Backoff {
+    runtime::Backoff::new(100, 2_000)
+}
+
 /// Returns a configured id, and then the ids of its replacements in order.
 pub(crate) fn successive_ids(configured: NodeId) -> impl Iterator<Item = NodeId> {
     std::iter::successors(Some(configured.get()), |id| id.checked_add(REPLACEMENT_ID_STEP))
@@ -102,7 +107,7 @@ pub(crate) async fn join_through<F: Future<Output = Vec<PeerAddress>>>(
     request: &JoinRequest,
     timeout: Duration,
 ) -> Result<Entry, JoinFailure> {
-    let (mut backoff, deadline) = (runtime::Backoff::new(100, 2_000), runtime::now() + timeout);
+    let (mut backoff, deadline) = (join_backoff(), runtime::now() + timeout);
     loop {
         let last = match ask_any(links, &find_peers().await, request).await {
             JoinAnswer::Welcome { cluster, nodes } => return Ok(Entry { cluster, nodes }),

@@ -61,7 +61,7 @@ async fn enable_baseline(core: &Core, registry: &Registry) {
         ))
     };
     if core.leads_meta()
-        && decide(registry).is_ok_and(|change| !change.is_empty())
+        && !Capabilities::baseline().without(&registry.enabled).is_empty()
         && let Err(error) = registry::change(&core.meta(), decide).await
     {
         tracing::debug!(%error, "failed to enable the baseline; will retry");

@@ -6,11 +6,11 @@ use std::time::Duration;
 use aspen_core::runtime;
 use aspen_net::Ticket;
 
-use crate::base::peers::join::JoinFailure;
+use crate::base::peers::join::{JoinFailure, join_backoff};
 
 /// Reads a ticket from a file that another process may still have to write.
 pub(super) async fn await_ticket(path: &Path, timeout: Duration) -> Result<Ticket, JoinFailure> {
-    let (mut backoff, deadline) = (runtime::Backoff::new(100, 2_000), runtime::now() + timeout);
+    let (mut backoff, deadline) = (join_backoff(), runtime::now() + timeout);
     loop {
         let last = match read_ticket(path).await {
             Ok(ticket) => return Ok(ticket),
