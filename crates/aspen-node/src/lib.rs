@@ -62,8 +62,9 @@
 struct Example;
 
 // From the bottom up: each folder imports only those that are listed before it.
-mod base;
 mod disk;
+
+mod base;
 
 mod replicas;
 

@@ -16,6 +16,7 @@ mod line_length;
 mod manifests;
 mod module_docs;
 mod module_titles;
+mod node_folders;
 mod syntax;
 mod tree;
 mod unique_types;
@@ -31,6 +32,7 @@ type Rule = fn(&Tree) -> Vec<Finding>;
 /// Every rule with the name that its findings carry.
 const RULES: &[(&str, Rule)] = &[
     ("crate-edges", crate_edges::check),
+    ("node-folders", node_folders::check),
     ("dead-files", dead_files::check),
     ("file-size", file_size::check),
     ("function-size", function_size::check),
