@@ -9,6 +9,7 @@ use aspen_backup::{BackupPlan, Location};
 
 use self::runner::JobRunner;
 use super::config::Config;
+use super::error::StartError;
 use crate::compose::ComposedNode;
 
 /// Short, so that the job reports an outage. It then starts over by itself.
@@ -16,14 +17,14 @@ use crate::compose::ComposedNode;
 const RETRY_FOR: std::time::Duration = std::time::Duration::from_secs(20);
 
 /// Returns the destination, without contacting it.
-pub(crate) async fn destination(settings: &Config) -> Result<Option<Location>, crate::StartError> {
+pub(crate) async fn destination(settings: &Config) -> Result<Option<Location>, StartError> {
     let Some(to) = settings.backup_to.clone() else { return Ok(None) };
     #[cfg(feature = "s3")]
     let location =
         aspen_core::runtime::spawn_blocking(move || aspen_s3::locate(to.as_ref(), RETRY_FOR))
             .await?
             .map_err(|error| {
-                crate::ConfigError::invalid("backup_to", format!("cannot be used: {error}"))
+                super::config::ConfigError::invalid("backup_to", format!("cannot be used: {error}"))
             })?;
     #[cfg(not(feature = "s3"))]
     let location = Location::local(to);

@@ -9,9 +9,10 @@ use aspen_net::{BindError, SecretKeyError};
 use aspen_raft::{InvalidOptions, OpenError};
 use aspen_storage::{LogError, StateError};
 
+use crate::base::peers::join::JoinFailure;
+use crate::disk::data_dir::DataDirError;
 #[cfg(not(madsim))]
-use crate::ConfigError;
-use crate::{DataDirError, JoinFailure};
+use crate::process::config::ConfigError;
 
 /// A node that did not start; what it had opened is closed again.
 #[derive(Debug, thiserror::Error)]

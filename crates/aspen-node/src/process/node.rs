@@ -14,9 +14,10 @@ use aspen_core::{
     ClusterId, ClusterStatus, ControlError, GroupId, KeyValueStore, NodeId, NodeRecord, Rights,
 };
 
+use super::config::Config;
+use super::error::StartError;
 use super::start::{Started, lost_files};
 use crate::compose::{ComposedNode, DiskProbe};
-use crate::{Config, StartError};
 
 pub use builder::NodeBuilder;
 pub use memory_node::MemoryNode;

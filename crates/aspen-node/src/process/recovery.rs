@@ -50,7 +50,7 @@ use self::check::check_owner;
 use self::generations::{Generations, groups};
 use self::offline_shard::OfflineShard;
 use self::survey::Survey;
-use crate::StartError;
+use super::error::StartError;
 use crate::base::registry;
 use crate::disk::data_dir::{DataDir, Stage};
 

@@ -30,6 +30,8 @@ use futures_util::future::BoxFuture;
 use self::memory::NodeMemory;
 use self::peer_files::PeerFiles;
 use self::storage::Storage;
+use super::config::Config;
+use super::error::StartError;
 use super::{backup_job, monitoring as ops, recovery};
 use crate::base::peers::join::{join_backoff, succeeds};
 use crate::cluster::membership::peers::save_ticket;
@@ -39,7 +41,6 @@ use crate::compose::{
 };
 use crate::disk::data_dir::{DataDir, DataDirError, Stage};
 use crate::disk::guard::FileSystemProbe;
-use crate::{Config, StartError};
 
 pub use init::init_cluster;
 pub use restricted::Firewall;

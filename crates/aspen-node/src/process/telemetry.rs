@@ -7,7 +7,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
-use crate::{Config, ConfigError, LogFormat};
+use super::config::{Config, ConfigError, LogFormat};
 
 /// Starts logging, and the export of traces, as configured; does nothing when the process logs
 /// already.

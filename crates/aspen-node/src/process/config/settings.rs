@@ -9,8 +9,8 @@ use aspen_storage::state::HEAD_BYTES_DEFAULT;
 use serde::{Deserialize, Serialize};
 
 use super::{AddressList, DiscoverSetting, LogFormat, PeerList, ReachSetting, SecretText};
-use crate::NodeBuilder;
 use crate::cluster::upgrade::FINISH_AFTER_DEFAULT;
+use crate::process::node::NodeBuilder;
 use crate::replicas::integrity::VERIFY_EVERY_DEFAULT;
 
 /// The description of a setting, shared by the configuration file, the environment and the flags.

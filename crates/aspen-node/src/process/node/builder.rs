@@ -5,8 +5,10 @@ use std::path::PathBuf;
 
 use aspen_core::ClusterId;
 
-use crate::process::start::NetworkMode;
-use crate::{Config, Firewall, Node, ReachSetting, SecretText, StartError};
+use super::Node;
+use crate::process::config::{Config, ReachSetting, SecretText};
+use crate::process::error::StartError;
+use crate::process::start::{Firewall, NetworkMode};
 
 /// What a program says about a node before it starts; the rest has defaults, as in [`Config`].
 ///
@@ -88,7 +90,7 @@ impl NodeBuilder {
     #[cfg(feature = "discovery")]
     #[must_use]
     pub fn discover_lan(mut self) -> Self {
-        self.config.discover = crate::DiscoverSetting::Lan;
+        self.config.discover = crate::process::config::DiscoverSetting::Lan;
         if self.config.reach == ReachSetting::Loopback {
             self.config.reach = ReachSetting::Lan;
         }

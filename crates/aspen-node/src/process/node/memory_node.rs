@@ -16,8 +16,9 @@ use parking_lot::RwLock;
 use crate::compose::{
     ComposedNode, DiskProbe, Entry, GroupParts, GroupSource, Links, OpenNode, Parts,
 };
+use crate::process::config::Config;
+use crate::process::error::StartError;
 use crate::process::start::{RestrictedNet, settings};
-use crate::{Config, StartError};
 
 /// No follower needs the log, so little of it is kept.
 const LOG_BYTES_KEPT: u64 = 1024 * 1024;

@@ -8,8 +8,8 @@ use aspen_core::{GroupId, LogIndex, runtime, wording};
 use aspen_storage::{LogError, LogOptions, RedbLogStore, StateError, state};
 
 use super::interrupted;
-use crate::StartError;
 use crate::disk::data_dir::{DataDir, Stage};
+use crate::process::error::StartError;
 
 /// What to do about a log that is damaged or lost.
 const REPLACE_NODE: &str =

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use aspen_core::NodeId;
 
-use crate::StartError;
+use crate::process::error::StartError;
 
 /// A node that cannot be recovered, or need not be.
 #[derive(Debug, thiserror::Error)]

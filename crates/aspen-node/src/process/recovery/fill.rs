@@ -12,8 +12,8 @@ use aspen_storage::RedbLogStore;
 
 use super::generations::{Generations, RECOVERY_LOAD};
 use super::offline_shard::OfflineShard;
-use crate::StartError;
 use crate::disk::data_dir::DataDir;
+use crate::process::error::StartError;
 
 /// How many bytes of keys and values are read at a time.
 const PAGE_BYTES: usize = 1024 * 1024;

@@ -14,9 +14,9 @@ use futures_util::future::{FutureExt, ready};
 
 use super::FillReport;
 use super::state_copy::with_copy;
-use crate::StartError;
 use crate::base::registry::{PastShards, Registry};
 use crate::disk::data_dir::{DataDir, Stage};
+use crate::process::error::StartError;
 
 /// The load by which a recovery closes a shard. It takes over from that of any resize.
 pub(super) const RECOVERY_LOAD: LoadId = LoadId::of_resize(u64::MAX);

@@ -8,8 +8,8 @@ use aspen_storage::{RedbLogStore, StateError, StateMachine, StateOptions};
 
 use super::generations::RECOVERY_LOAD;
 use super::state_copy::open_applied;
-use crate::StartError;
 use crate::disk::data_dir::{DataDir, state_options};
+use crate::process::error::StartError;
 
 /// A separated replica with its whole log applied.
 pub(super) struct OfflineShard {

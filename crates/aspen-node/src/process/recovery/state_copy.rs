@@ -13,8 +13,8 @@ use aspen_storage::state::StateFormat;
 use aspen_storage::{RedbLogStore, SqliteStateMachine, StateError, StateMachine, StateOptions};
 use futures_util::future::BoxFuture;
 
-use crate::StartError;
 use crate::disk::data_dir::{DataDir, DataDirError};
+use crate::process::error::StartError;
 
 /// Runs `read` on a copy of a group's state, which is removed again.
 pub(super) async fn with_copy<T>(

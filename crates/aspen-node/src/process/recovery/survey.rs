@@ -13,9 +13,9 @@ use super::generations::{Generations, catch_up_with_switch};
 use super::new_registry::{new_topology, registry_change};
 use super::state_copy::with_copy;
 use super::{GroupReport, RecoveryError, RecoveryReport};
-use crate::StartError;
 use crate::base::registry::Registry;
 use crate::disk::data_dir::{DataDir, Stage};
+use crate::process::error::StartError;
 
 /// Everything that a recovery needs to know.
 pub(super) struct Survey {

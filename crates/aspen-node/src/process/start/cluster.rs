@@ -12,7 +12,8 @@ use super::{init, seeds};
 use crate::base::peers::join::join_through;
 use crate::compose::{Entry, JoinFailure, Links};
 use crate::disk::data_dir::{DataDir, Stage};
-use crate::{Config, StartError};
+use crate::process::config::Config;
+use crate::process::error::StartError;
 
 /// How long a node that is to bootstrap a cluster looks for an existing one.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
@@ -80,7 +81,7 @@ impl Search<'_> {
             return self.ask(&self.peers, None).await;
         }
         #[cfg(feature = "discovery")]
-        if self.config.discover == crate::DiscoverSetting::Lan {
+        if self.config.discover == crate::process::config::DiscoverSetting::Lan {
             hint();
             let found = super::discovery::find_cluster(self.config, timeout(self.config)).await?;
             return self.ask(&found.peers, Some(found.cluster)).await;
@@ -100,7 +101,7 @@ impl Search<'_> {
             return Some((self.peers.clone(), None));
         }
         #[cfg(feature = "discovery")]
-        if self.config.discover == crate::DiscoverSetting::Lan {
+        if self.config.discover == crate::process::config::DiscoverSetting::Lan {
             let found = super::discovery::find_cluster(self.config, SEARCH_TIME).await.ok()?;
             return Some((found.peers, Some(found.cluster)));
         }

@@ -8,9 +8,10 @@ use aspen_net::discovery::{AddressLookups, DiscoveryError, LanDiscovery, find_on
 use aspen_net::{NodeNet, Ticket};
 
 use super::network::cookie;
+use crate::base::peers::join::JoinFailure;
 use crate::compose::ComposedNode;
-use crate::process::config::list_items;
-use crate::{Config, DiscoverSetting, JoinFailure, StartError};
+use crate::process::config::{Config, DiscoverSetting, list_items};
+use crate::process::error::StartError;
 
 /// Finds the cluster to join on the local network.
 pub(super) async fn find_cluster(config: &Config, timeout: Duration) -> Result<Ticket, StartError> {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use aspen_core::runtime;
 
-use crate::Config;
 use crate::base::core::Core;
 use crate::base::registry::Registry;
+use crate::process::config::Config;
 
 /// How often to check whether the cluster's settings are known.
 const CHECK_EVERY: Duration = Duration::from_millis(500);

@@ -8,9 +8,10 @@ use aspen_core::{NodeRecord, Transport, runtime};
 use serde::de::DeserializeOwned;
 
 use super::peer_files::PeerFiles;
+use crate::base::peers::join::JoinFailure;
 use crate::compose::{Acquaintances, IncarnationGuard, Lineage};
 use crate::disk::data_dir::{DataDir, DataDirError, write_json};
-use crate::{JoinFailure, StartError};
+use crate::process::error::StartError;
 
 /// Records this start.
 pub(super) async fn begin(

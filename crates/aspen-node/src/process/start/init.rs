@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use aspen_core::{ClusterId, runtime};
 
-use crate::StartError;
 use crate::disk::data_dir::{DataDirError, Identity, Stage};
+use crate::process::error::StartError;
 
 const REQUEST_FILE: &str = "init";
 

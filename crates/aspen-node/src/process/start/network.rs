@@ -13,7 +13,8 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use super::RestrictedNet;
 use crate::disk::data_dir::DataDir;
-use crate::{Config, ConfigError, ReachSetting, SecretText, StartError};
+use crate::process::config::{Config, ConfigError, ReachSetting, SecretText};
+use crate::process::error::StartError;
 
 /// Opens the endpoint, at the address of the last run when the system is to choose it.
 pub(super) async fn bind(config: &Config, dir: &DataDir) -> Result<Arc<NodeNet>, StartError> {

@@ -12,9 +12,9 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 
 use super::memory::NodeMemory;
-use crate::StartError;
 use crate::compose::{GroupParts, GroupSource};
 use crate::disk::data_dir::{DataDir, RemovedGroups, sibling_count};
+use crate::process::error::StartError;
 use crate::process::recovery::check;
 use crate::replicas::integrity::NO_OTHER_REPLICA;
 

@@ -11,7 +11,7 @@ use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::{Layer, Registry};
 
-use crate::ConfigError;
+use crate::process::config::ConfigError;
 
 static PROVIDER: OnceLock<SdkTracerProvider> = OnceLock::new();
 

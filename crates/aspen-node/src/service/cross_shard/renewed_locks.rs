@@ -47,8 +47,8 @@ impl RenewedLocks {
         until.is_some_and(|until| runtime::now() < *until)
     }
 
-    /// Turns a client's abort of a renewed transaction into a query for its outcome. A scoped ticket's
-    /// renewals bind only that ticket, so that it cannot lock others out.
+    /// Turns a client's abort of a renewed transaction into a query for its outcome. A scoped
+    /// ticket's renewals bind only that ticket, so that it cannot lock others out.
     pub(crate) fn defer_abort(&self, core: &Core, caller: Caller, command: &mut Command) {
         if let Command::Commit(CommitStep::Resolve { id, abort }) = command
             && self.contains(id)
