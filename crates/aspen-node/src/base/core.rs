@@ -87,7 +87,7 @@ impl Core {
     /// The meta group's leader, as far as this node's replica knows and is not damaged.
     pub(crate) fn meta_leader(&self) -> Option<NodeId> {
         let meta = self.meta();
-        meta.leader().filter(|_| meta.state().damage().is_none())
+        meta.leader().filter(|_| meta.state().integrity().damage().is_none())
     }
 
     /// Whether the caller is another node of the cluster.

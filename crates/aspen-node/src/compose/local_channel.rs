@@ -65,7 +65,7 @@ impl LocalChannel {
         let label = RequestLabel::of(&request);
         let handling = self.service.handle(self.caller(), vec![request]);
         // The response is not sent to the client whose request may have led to this one.
-        let handling = aspen_core::memory::RequestMemory::scope(None, handling);
+        let handling = aspen_core::runtime::memory::RequestMemory::scope(None, handling);
         let Ok(mut answers) = runtime::timeout(timeout, handling).await else {
             if let Some(label) = label {
                 self.core.counters.requests.record_timeout(label, timeout);

@@ -214,7 +214,7 @@ impl DiskGuard {
     /// Asks on a blocking thread, since a file system may hang.
     async fn measure(&self, host: &RaftHost) {
         let (measurement, probe) = (self.account.begin(), self.probe());
-        let owed = host.groups().iter().map(|group| group.state().owed_bytes()).sum();
+        let owed = host.groups().iter().map(|group| group.state().files().owed_bytes()).sum();
         let asked = runtime::spawn_blocking(move || Ok((probe.used_percent()?, probe.space())));
         match asked.await.flatten() {
             Ok((percent, space)) => {
@@ -238,7 +238,8 @@ impl DiskGuard {
         // What is owed is an overestimate, so it holds up writes but makes no disk full.
         let free = self.free_bytes();
         self.is_at_reserve.store(free < self.account.full_below(), Ordering::Relaxed);
-        let mut failures = host.groups().into_iter().map(|group| group.state().flush_failure());
+        let mut failures =
+            host.groups().into_iter().map(|group| group.state().files().flush_failure());
         let is_refusing = failures.any(|it| matches!(it, Some(StateError::DiskFull(_))));
         self.is_refusing_flushes.store(is_refusing, Ordering::Relaxed);
         let (level, percent) = (self.level(), self.used_percent());

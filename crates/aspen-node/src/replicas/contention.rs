@@ -225,7 +225,7 @@ pub(crate) async fn take_turn(
 fn prefetch(group: &Group, footprint: &Footprint) -> Option<ReadRequest> {
     let (keys, state) = (footprint.read_keys(), group.state());
     let is_wanted = !footprint.is_cross_shard() && (1..=PREFETCHED_KEYS_MAX).contains(&keys.len());
-    if !is_wanted || state.lock_on(&mut keys.iter().map(Access::read), u64::MAX).is_some() {
+    if !is_wanted || state.locks().lock_on(&mut keys.iter().map(Access::read), u64::MAX).is_some() {
         return None;
     }
     let consistency = Consistency::AtRevision(state.revision());

@@ -32,7 +32,11 @@ impl Health {
 /// Damage has reports of its own.
 fn flush_ailment(core: &Core) -> Option<Ailment> {
     core.host.groups().iter().find_map(|group| {
-        let error = group.state().flush_failure().filter(|_| group.state().damage().is_none())?;
+        let error = group
+            .state()
+            .files()
+            .flush_failure()
+            .filter(|_| group.state().integrity().damage().is_none())?;
         let detail = format!("{} cannot be flushed: {error}", group.id());
         Some(Ailment::new(Ailment::FLUSH_FAILING, true, detail))
     })

@@ -193,7 +193,7 @@ impl Backend for NodeBackend {
     }
 
     async fn granted_leases(&self) -> Result<Vec<LeaseGrant>, ReadError> {
-        let leases = self.replica()?.state().leases().await?.into_iter();
+        let leases = self.replica()?.state().leases().all().await?.into_iter();
         Ok(leases.map(|(lease, terms)| LeaseGrant { lease, ttl_ms: terms.ttl_ms }).collect())
     }
 
@@ -294,7 +294,7 @@ impl Backend for NodeBackend {
     }
 
     async fn leased(&self, lease: LeaseId) -> Result<Vec<Key>, ReadError> {
-        let leased = self.replica()?.state().leased(lease, usize::MAX).await?;
+        let leased = self.replica()?.state().leases().leased(lease, usize::MAX).await?;
         Ok(leased.map(|leased| leased.keys).unwrap_or_default())
     }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use aspen_core::runtime::trace::{StageTimes, Timeline};
 use aspen_core::runtime::{self, Instant};
-use aspen_core::trace::{StageTimes, Timeline};
 use aspen_core::{ClientRequest, GroupId};
 use parking_lot::Mutex;
 use tracing::Span;

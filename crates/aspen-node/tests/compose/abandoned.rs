@@ -35,7 +35,7 @@ pub(crate) async fn key_in(client: &Client, shard: ShardId) -> (ShardClient, Key
 /// How many transactions the replicas still hold.
 fn held(running: &[Running]) -> usize {
     let groups = running.iter().flat_map(|node| node.node.groups());
-    groups.map(|group| group.state().held_transactions().len()).sum()
+    groups.map(|group| group.state().locks().held_transactions().len()).sum()
 }
 
 pub(crate) async fn until_nothing_is_held(running: &[Running]) {
@@ -119,12 +119,13 @@ async fn an_expired_lease_aborts_only_the_transaction_that_locks_its_key() {
     let groups = running[0].node.groups();
     let state = groups.iter().find(|group| group.id() == shard.group()).unwrap().state();
     let expired = runtime::timeout(PATIENCE, async {
-        while state.leased(lease, 0).await.unwrap().is_some() {
+        while state.leases().leased(lease, 0).await.unwrap().is_some() {
             runtime::sleep(Duration::from_millis(20)).await;
         }
     });
     expired.await.expect("the lease expires");
-    let holders: Vec<_> = state.held_transactions().iter().map(|held| held.holder).collect();
+    let holders: Vec<_> =
+        state.locks().held_transactions().iter().map(|held| held.holder).collect();
     assert_eq!(holders, ids[..1], "the older lock has not timed out");
     stop(running).await;
 }

@@ -268,7 +268,10 @@ async fn dispute_during(kind: u8) {
     cluster.network.intercept(move |envelope| {
         if envelope.kind == kind {
             let handle = tokio::runtime::Handle::current();
-            tokio::task::block_in_place(|| handle.block_on(disputed.integrity().set_disputed(true))).unwrap();
+            tokio::task::block_in_place(|| {
+                handle.block_on(disputed.integrity().set_disputed(true))
+            })
+            .unwrap();
             let _ = sender.try_send(());
         }
         Verdict::Deliver

@@ -94,6 +94,7 @@ impl Sessions {
     }
 
     /// What the results of all sessions count, in bytes.
+    #[cfg(test)]
     pub(crate) fn results_bytes(&self) -> u64 {
         self.usage(None).results_bytes
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use aspen_core::runtime::watch;
 use aspen_core::{
-    AtomicOperation, Command, CommitStep, GroupId, Key, LeaseId, ReadConflict, Operation, Proposal, ProposalBatch,
-    ReadReply, Reply, Revision, ScanPage, ScanRequest, codec,
+    AtomicOperation, Command, CommitStep, GroupId, Key, LeaseId, Operation, Proposal,
+    ProposalBatch, ReadConflict, ReadReply, Reply, Revision, ScanPage, ScanRequest, codec,
 };
 use aspen_storage::state::{StateFiles, StateIntegrity, StateLeases, StateLocks, StateSnapshots};
 use aspen_storage::{

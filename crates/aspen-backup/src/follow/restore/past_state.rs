@@ -269,11 +269,6 @@ impl PastState {
         &self.warnings
     }
 
-    /// Returns the path of the base that a restore of this state begins with.
-    pub(crate) fn base_path(&self) -> &Path {
-        self.base.path.path()
-    }
-
     /// Reads everything that a restore reads, as [`PastState::find`] has done before.
     ///
     /// # Errors

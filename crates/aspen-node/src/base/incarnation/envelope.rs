@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::{
     Lane, NodeId, PeerHandler, PeerRejection, PeerRequest, Transport, TransportError, runtime,
 };

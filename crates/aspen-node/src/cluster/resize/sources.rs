@@ -21,7 +21,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(5);
 
 /// Returns whether replicas can be compared, which those in memory cannot.
 pub(super) fn can_compare(core: &Core) -> bool {
-    core.meta().state().has_digest()
+    core.meta().state().integrity().has_digest()
 }
 
 /// Compares the old shards, and then records the revisions to copy unless an earlier attempt

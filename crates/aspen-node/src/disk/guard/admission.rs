@@ -112,8 +112,9 @@ impl DiskGuard {
             let _one = self.settling.lock().await;
             if self.settlements.load(Relaxed) == asked {
                 let groups = host.groups();
-                let owing = groups.iter().filter(|it| it.state().owed_bytes() > SETTLED_BYTES);
-                join_all(owing.map(|group| group.state().settle())).await;
+                let owing =
+                    groups.iter().filter(|it| it.state().files().owed_bytes() > SETTLED_BYTES);
+                join_all(owing.map(|group| group.state().files().settle())).await;
                 self.measure(host).await;
                 self.update_level(host);
                 self.settlements.fetch_add(1, Relaxed);

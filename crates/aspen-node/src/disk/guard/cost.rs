@@ -154,7 +154,7 @@ impl Cost {
     pub(super) async fn complete(&mut self, state: &dyn StateMachine, bytes_max: u64) {
         let cost_of = |key: &Key| key_cost(key.as_bytes().len() as u64);
         if let Some(lease) = self.lease.take() {
-            let leased = state.leased(lease, LEASE_KEYS_MAX).await.ok().flatten();
+            let leased = state.leases().leased(lease, LEASE_KEYS_MAX).await.ok().flatten();
             self.bytes += leased.iter().flat_map(|it| &it.keys).map(cost_of).sum::<u64>();
         }
         let (other_bytes, mut keys) = (self.bytes, 0);

@@ -8,8 +8,9 @@ pub(super) fn families(host: &RaftHost) -> [Family; 5] {
     let groups = host.groups();
     let delays = host.host_metrics().write_delays.into_iter();
     let lag = groups.iter().map(|group| group.apply_lag()).max();
-    let wal_bytes = groups.iter().map(|group| group.state().write_delays().wal_bytes).max();
-    let backlog = groups.iter().map(|group| group.state().write_delays().merge_backlog_bytes);
+    let wal_bytes = groups.iter().map(|group| group.state().files().write_delays().wal_bytes).max();
+    let backlog =
+        groups.iter().map(|group| group.state().files().write_delays().merge_backlog_bytes);
     [
         Family::gauge(
             "aspen_state_merge_backlog_bytes",

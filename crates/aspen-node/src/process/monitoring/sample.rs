@@ -89,7 +89,7 @@ impl Monitor {
             is_behind,
             hears_majority: group.hears_majority(),
             log_conflicts: group.log_conflicts(),
-            head_bytes: group.state().head_bytes() as u64,
+            head_bytes: group.state().files().head_bytes() as u64,
             leases: group.lease_count().unwrap_or(0),
             prepared_transactions: group.prepared_transactions(),
         };

@@ -76,7 +76,7 @@ impl Fill<'_> {
     }
 
     async fn copy(&self, source: &OfflineShard) -> Result<u64, StartError> {
-        let leases = source.state.leases().await.map_err(source.failed())?;
+        let leases = source.state.leases().all().await.map_err(source.failed())?;
         let clock = leases.iter().find(|(id, _)| *id == LeaseId::TTL_CLOCK).map(|(_, it)| *it);
         let ttls: BTreeMap<_, _> =
             leases.into_iter().map(|(id, it)| (id, it.exported_ttl_ms(clock))).collect();

@@ -56,7 +56,7 @@ impl OfflineShard {
     /// Moves the shard to a revision, compacts its history and opens it. A shard that is being
     /// restored stays closed, so that the restore can be finished. Returns whether it is open.
     pub(super) async fn jump_to(&self, revision: Revision) -> Result<bool, StartError> {
-        let leases = self.state.leases().await.map_err(self.failed())?;
+        let leases = self.state.leases().all().await.map_err(self.failed())?;
         let mut marks = leases.iter().map(|(lease, _)| *lease).filter(|it| LoadId::is_mark(*it));
         let restore = marks.find(|mark| LoadId::resize_number(*mark).is_none());
         let steps = match restore {

@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_core::memory::MemoryAccount;
+use aspen_core::runtime::memory::MemoryAccount;
 use aspen_core::{MESSAGE_BYTES_MAX, NodeId, runtime};
 use aspen_net::{Cookie, NetTimings, NodeNet, NodeNetOptions, RateLimits, Reach, SecretKey};
 use tokio::net::{TcpListener, TcpSocket};

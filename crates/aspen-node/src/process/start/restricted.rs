@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use aspen_core::progress::Progress;
 use aspen_core::request::access::{CookieReport, TicketRecord};
+use aspen_core::runtime::progress::Progress;
 use aspen_core::{
     ClientRequest, ClientResponse, EndpointKey, JoinReply, JoinRequest, Lane, NodeId, NodeRecord,
     PeerRequest, Rights, Transport, TransportError,

@@ -108,7 +108,7 @@ impl Storage {
         let find = move || match opened.iter().try_for_each(OpenedPath::check) {
             Ok(()) => states
                 .into_values()
-                .find_map(|state| Some((state.check_files().err()?, Some(state)))),
+                .find_map(|state| Some((state.integrity().check_files().err()?, Some(state)))),
             Err(error) => Some((error, None)),
         };
         let (error, state) = runtime::spawn_blocking(find).await.ok()??;

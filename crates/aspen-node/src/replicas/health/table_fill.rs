@@ -33,7 +33,7 @@ impl TableFill {
 pub(crate) fn leases_in_memory(core: &Core) -> usize {
     let (groups, registry) = (core.host.groups(), core.registry());
     let present = groups.iter().filter(|it| registry.era_of(it.id()) == GroupEra::Present);
-    present.map(|group| group.state().leases_in_memory()).sum()
+    present.map(|group| group.state().leases().leases_in_memory()).sum()
 }
 
 fn fills(core: &Core, watches: &Watches) -> [TableFill; 8] {
@@ -59,7 +59,9 @@ fn fills(core: &Core, watches: &Watches) -> [TableFill; 8] {
             core.source.leases_max().unwrap_or(usize::MAX),
             leases_in_memory(core),
         ),
-        of_groups("pins", "pins", PIN_COUNT_MAX, |group| group.state().pinning_leases().len()),
+        of_groups("pins", "pins", PIN_COUNT_MAX, |group| {
+            group.state().leases().pinning_leases().len()
+        }),
         of_groups(
             "prepared",
             "prepared transactions",

@@ -48,7 +48,9 @@ pub(crate) async fn quarantine_damaged(
     loop {
         runtime::sleep(CHECK_EVERY).await;
         for replica in core.host.groups() {
-            let (group, Some(reason)) = (replica.id(), replica.state().damage()) else { continue };
+            let (group, Some(reason)) = (replica.id(), replica.state().integrity().damage()) else {
+                continue;
+            };
             let _closing = integrity.closing.lock().await;
             tracing::error!(%group, reason, "a damaged replica is quarantined");
             core.host.quarantine(Quarantine { group, reason, blocked_by: None });

@@ -140,7 +140,8 @@ pub(crate) async fn verify_on_schedule(core: Arc<Core>, integrity: Arc<Integrity
             let is_due = group.has_unfinished_verification()
                 || period(id, group.verified_ms(), every)
                     != period(id, runtime::unix_time_ms(), every);
-            let is_in_use = group.state().has_digest() && registry.era_of(id) == GroupEra::Present;
+            let is_in_use =
+                group.state().integrity().has_digest() && registry.era_of(id) == GroupEra::Present;
             let leads = group.leader() == Some(core.node);
             if is_due && is_in_use && leads {
                 let request =
@@ -164,7 +165,7 @@ pub(crate) async fn verify_doubtful(
         asked.retain(|_, (_, until)| *until > runtime::now());
         for replica in core.host.groups() {
             let (group, registry) = (replica.id(), core.registry());
-            let doubt = (replica.is_disputed(), replica.state().unconfirmed_copy());
+            let doubt = (replica.is_disputed(), replica.state().integrity().unconfirmed_copy());
             let (pace, retry_after) = match doubt {
                 (true, _) => (Pace::Full, DISPUTE_RETRY_AFTER),
                 (false, Some(_)) => (Pace::Background, COPY_RETRY_AFTER),

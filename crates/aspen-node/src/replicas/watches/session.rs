@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use aspen_core::memory::{OutOfMemory, RequestMemory};
+use aspen_core::runtime::memory::{OutOfMemory, RequestMemory};
 use aspen_core::runtime::{self, Elapsed, Instant};
 use aspen_core::{
     InvalidRequest, Revision, WATCH_SESSION_WATCHES_MAX, WATCH_WAIT_MS_MAX, WatchAdd, WatchError,

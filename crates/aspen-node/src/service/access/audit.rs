@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use aspen_core::trace::LogLimit;
+use aspen_core::runtime::trace::LogLimit;
 
 /// Operators filter by it, so it does not follow the module's path.
 const TARGET: &str = "aspen_node::audit";

@@ -29,7 +29,7 @@ pub(crate) fn admit(core: &Core, group: GroupId, command: &Command) -> Result<()
     let now_ms = runtime::unix_time_ms();
     let future_ms = now_ms + CLOCK_AHEAD_MS_MAX;
     let replica = (id.begun_ms > future_ms).then(|| core.host.group(group)).flatten();
-    let kept = replica.map_or(0, |replica| replica.state().future_outcomes(future_ms, *id));
+    let kept = replica.map_or(0, |replica| replica.state().locks().future_outcomes(future_ms, *id));
     if kept < FUTURE_OUTCOMES_MAX {
         return Ok(());
     }

@@ -76,7 +76,7 @@ async fn held(core: &Core, cross_shard: &CrossShardState, topology: &Topology) -
     let mut held = Vec::new();
     for placement in topology.shards_of(core.node) {
         let Some(group) = core.host.group(placement.group) else { continue };
-        let locks = group.state().held_transactions();
+        let locks = group.state().locks().held_transactions();
         if locks.is_empty() {
             continue;
         }

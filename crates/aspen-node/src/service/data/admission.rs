@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use aspen_core::memory::{OutOfMemory, Permit, RequestMemory};
+use aspen_core::runtime::memory::{OutOfMemory, Permit, RequestMemory};
 use aspen_core::{
     Command, Operation, Proposal, Rejection, Reply, SCAN_BYTES_MAX, VALUE_BYTES_MAX, WriteError,
 };

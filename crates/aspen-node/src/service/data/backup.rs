@@ -29,7 +29,7 @@ pub(crate) async fn granted_ttls(
     if group.state().revision() < request.revision {
         return Err(RequestError::new(ErrorKind::Refresh, "the replica is behind"));
     }
-    let ttls = group.state().granted_ttls(request.leases.clone()).await;
+    let ttls = group.state().leases().granted_ttls(request.leases.clone()).await;
     let mut ttls = ttls.map_err(|error| damage::redirect(core, error.into()))?;
     // A replica that was built from a snapshot lacks the leases that had ended by then.
     if ttls.contains(&None) {

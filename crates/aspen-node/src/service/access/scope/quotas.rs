@@ -136,7 +136,8 @@ impl Reservation<'_> {
 
     fn add_pin(&mut self, group: &Group) -> Result<(), Refusal> {
         let scope = self.scope;
-        let held = || group.state().pinning_leases().iter().filter(|it| scope.owns(**it)).count();
+        let held =
+            || group.state().leases().pinning_leases().iter().filter(|it| scope.owns(**it)).count();
         let room = || SCOPED_PINS_MAX.saturating_sub(held());
         self.take(Some(group.id()), Resource::Pins, 1, room).then_some(()).ok_or_else(|| {
             Refusal::Denied(format!("the ticket holds {SCOPED_PINS_MAX} pins (SCOPED_PINS_MAX)"))
@@ -171,7 +172,7 @@ impl Reservation<'_> {
         let account = (owner, Some(group.id()), Resource::Leases);
         let in_flight = self.quotas.in_flight.lock().get(&account).copied().unwrap_or(0);
         async move {
-            let count = state.count_leases(owner, keys, SCOPED_LEASES_MAX / 2).await;
+            let count = state.leases().count_leases(owner, keys, SCOPED_LEASES_MAX / 2).await;
             let count = count.map_err(|error| error.to_string())?;
             // Without a minimum, a scope that renews TTLs near its quota would always be counted.
             let left = match SCOPED_LEASES_MAX.saturating_sub(count + in_flight) {
