@@ -44,7 +44,7 @@
 //! * [`Transport`] carries messages between nodes. All access to clocks, tasks, threads and
 //!   randomness goes through [`runtime`], so that a simulator can replace them.
 //!
-//! Architecture invariant: this crate does no I/O, and depends on no workspace crate but the runtime.
+//! Architecture invariant: this crate does no I/O, and uses no workspace crate but the runtime.
 
 pub mod access;
 pub mod admin;

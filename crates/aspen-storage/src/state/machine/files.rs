@@ -37,7 +37,7 @@ pub trait StateFiles: Send + Sync {
         0
     }
 
-    /// Returns how long [`apply`](super::StateMachine::apply) has been delayed since the state was opened.
+    /// Returns how long applies have been delayed since the state was opened.
     fn write_delays(&self) -> WriteDelays {
         WriteDelays::default()
     }

@@ -39,7 +39,7 @@ pub trait StateSnapshots: Send + Sync {
     /// it, durably and atomically; a file that fails its checks changes nothing and is reported as
     /// corrupt.
     ///
-    /// It takes the file over, so pass a copy at [`StateSnapshots::incoming_path`]. Afterwards, purge
-    /// the log up to the snapshot's index.
+    /// It takes the file over, so pass a copy at [`StateSnapshots::incoming_path`]. Afterwards,
+    /// purge the log up to the snapshot's index.
     async fn install_snapshot(&self, path: PathBuf) -> Result<AppliedState, StateError>;
 }
