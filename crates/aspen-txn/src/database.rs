@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_core::{InvalidRequest, KeyRange, KeyValueStore, Pins, Position};
 
-use crate::{RunOptions, Snapshot, Transaction, TransactionError};
+use crate::{Prefix, RunOptions, Snapshot, Transaction, TransactionError};
 
 /// A store with transactions. Cheap to clone.
 ///
@@ -40,12 +40,13 @@ use crate::{RunOptions, Snapshot, Transaction, TransactionError};
 pub struct Database {
     store: Arc<dyn KeyValueStore>,
     options: RunOptions,
+    prefix: Prefix,
 }
 
 impl Database {
     /// Creates a database that runs transactions on `store` with the default options.
     pub fn new(store: Arc<dyn KeyValueStore>) -> Self {
-        Self { store, options: RunOptions::default() }
+        Self { store, options: RunOptions::default(), prefix: Prefix::default() }
     }
 
     /// Returns a handle to the same store with different options.
@@ -54,7 +55,19 @@ impl Database {
     /// Fails if an option is out of range. The error names the option.
     pub fn with_options(&self, options: RunOptions) -> Result<Self, InvalidRequest> {
         options.validate()?;
-        Ok(Self { store: self.store.clone(), options })
+        Ok(Self { options, ..self.clone() })
+    }
+
+    /// Returns a handle whose transactions refuse all keys that do not start with this handle's
+    /// prefix followed by `more`. Keys are not changed.
+    #[must_use]
+    pub fn within(&self, more: &[u8]) -> Self {
+        Self { prefix: Prefix([&self.prefix.0[..], more].concat().into()), ..self.clone() }
+    }
+
+    /// Returns the prefix from [`Database::within`].
+    pub fn prefix(&self) -> &Prefix {
+        &self.prefix
     }
 
     /// Returns the options.
@@ -70,7 +83,7 @@ impl Database {
     /// Begins a transaction. The caller must commit it, and retry it if it conflicts.
     /// [`Database::run`] does both automatically.
     pub fn begin(&self) -> Transaction {
-        Transaction::new(self.store.clone(), &self.options, None)
+        Transaction::new(self.store.clone(), &self.options, None).confined_to(&self.prefix)
     }
 
     /// Takes a snapshot of all keys that the caller may read. It stays readable while history is

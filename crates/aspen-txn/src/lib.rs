@@ -51,6 +51,7 @@
 mod attachments;
 mod backoff;
 mod builder;
+mod calls;
 mod commit;
 pub mod conformance;
 mod cross_shard;
@@ -60,9 +61,11 @@ mod expiry;
 #[cfg(any(doc, doctest))]
 pub mod guide;
 mod inner;
+mod key_read;
 mod moved;
 mod options;
 mod pin;
+mod prefix;
 mod range_query;
 mod range_read;
 mod range_set;
@@ -84,6 +87,7 @@ pub use database::Database;
 pub use error::TransactionError;
 pub use options::{CONFLICT_BACKOFF_MS_MAX, RunOptions, TRANSACTION_AGE_MS_MAX};
 pub use pin::SNAPSHOT_LEASE_TTL_MS;
+pub use prefix::Prefix;
 pub use range_query::{RangePage, RangeQuery};
 pub use run::Committed;
 pub use snapshot::Snapshot;

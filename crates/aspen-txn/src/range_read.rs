@@ -4,12 +4,14 @@ use aspen_core::{
     Key, KeyRange, KeyValue, Revision, SCAN_BYTES_MAX, SCAN_RESULTS_MAX, ScanOrder, ScanPage,
     ScanRequest, Value,
 };
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, TryStreamExt};
 
-use crate::TransactionError;
-use crate::inner::{Inner, Isolation};
+use crate::inner::Isolation;
 use crate::range_query::{RangePage, RangeQuery};
 use crate::range_set::RangeSet;
 use crate::write_set::{PendingWrite, WriteSet};
+use crate::{Transaction, TransactionError};
 
 /// How many parts the observed range is split into around the transaction's own writes. If there
 /// would be more, these stay in: the transaction can conflict with more then, never with less.
@@ -24,37 +26,58 @@ struct PageRead {
     bytes: usize,
 }
 
-impl Inner {
-    /// Reads a page of a range.
-    pub(crate) async fn range_page(
+impl Transaction {
+    pub(crate) fn read_page(
+        &self,
+        query: RangeQuery,
+        isolation: Isolation,
+    ) -> BoxFuture<'_, Result<RangePage, TransactionError>> {
+        Box::pin(async move { self.inner.note_failed_read(self.page(query, isolation).await) })
+    }
+
+    /// The results of a query as a stream that reads page by page, and sees no later write.
+    pub(crate) fn read_pages(
+        &self,
+        query: RangeQuery,
+        isolation: Isolation,
+    ) -> BoxStream<'static, Result<(Key, Value), TransactionError>> {
+        let pages =
+            stream::try_unfold((self.freeze(), Some(query)), move |(tx, query)| async move {
+                let Some(query) = query else { return Ok::<_, TransactionError>(None) };
+                let page = tx.read_page(query, isolation).await?;
+                let entries = page.entries.into_iter().map(Ok::<_, TransactionError>);
+                // The next write would have to copy the frozen ones if the last page kept them.
+                let tx = if page.next.is_some() { tx } else { Self { frozen: None, ..tx } };
+                Ok(Some((stream::iter(entries), (tx, page.next))))
+            });
+        Box::pin(pages.try_flatten())
+    }
+
+    async fn page(
         &self,
         query: RangeQuery,
         isolation: Isolation,
     ) -> Result<RangePage, TransactionError> {
         query.validate()?;
+        self.prefix.check_range(&query.range)?;
+        self.call.iter().for_each(|call| call.note_range(&query.range));
+        let (store, writes) = (self.inner.stored(), self.visible_writes()?);
         let mut page = PageRead::new(&query);
         while !page.is_full() {
-            let Some(mut segment) = self.next_segment(&page).await? else { break };
+            let Some(mut segment) = self.next_segment(&writes, &page).await? else { break };
             if let (Some(range), Some(_)) = (&segment.unknown, query.limit) {
-                segment.unknown =
-                    Some(self.stored().narrowed(page.request(range, &segment)).await?);
+                segment.unknown = Some(store.narrowed(page.request(range, &segment)).await?);
             }
             let stored = match &segment.unknown {
-                Some(range) => {
-                    Some(self.stored().scan(page.request(range, &segment), isolation).await?)
-                }
+                Some(range) => Some(store.scan(page.request(range, &segment), isolation).await?),
                 None => None,
             };
             let observed = page.observed(&segment, stored.as_ref());
-            let mut state = self.open()?;
-            if state.writes.first_unreadable(&observed, page.order, segment.revision).is_some() {
-                // Written while the page was on its way.
-                continue;
-            }
             let stored = stored.map_or_else(Vec::new, |page| page.entries);
-            let observed = page.merge(&state.writes, observed, stored);
+            let observed = page.merge(&writes, observed, stored);
+            let mut state = self.inner.open()?;
             if isolation == Isolation::Serializable {
-                for part in dependent_parts(&state.writes, &observed) {
+                for part in dependent_parts(&writes, &observed) {
                     state.reads.add_range(part);
                 }
             }
@@ -64,14 +87,16 @@ impl Inner {
     }
 
     /// The next part to read; `None` when the page must end before an unreadable key.
-    async fn next_segment(&self, page: &PageRead) -> Result<Option<Segment>, TransactionError> {
-        let has_stamped_keys = self.open()?.writes.has_stamped_keys();
-        let revision = match has_stamped_keys {
-            true => self.stored().revision_of(&page.rest).await?,
+    async fn next_segment(
+        &self,
+        writes: &WriteSet,
+        page: &PageRead,
+    ) -> Result<Option<Segment>, TransactionError> {
+        let revision = match writes.has_stamped_keys() {
+            true => self.inner.stored().revision_of(&page.rest).await?,
             false => Revision::ZERO,
         };
-        let state = self.open()?;
-        let unreadable = state.writes.first_unreadable(&page.rest, page.order, revision);
+        let unreadable = writes.first_unreadable(&page.rest, page.order, revision);
         let readable = match unreadable {
             None => page.rest.clone(),
             Some(part) => match before(&page.rest, &part, page.order) {
@@ -82,15 +107,15 @@ impl Inner {
                 _ => return Ok(None),
             },
         };
-        let mut gaps = state.writes.uncleared(&readable);
+        let mut gaps = writes.uncleared(&readable);
         let unknown = match page.order {
             ScanOrder::Forward => (!gaps.is_empty()).then(|| gaps.swap_remove(0)),
             ScanOrder::Reverse => gaps.pop(),
         };
-        let hidden = unknown.as_ref().map_or(0, |range| {
-            state.writes.points_in(range).take(SCAN_RESULTS_MAX as usize).count()
-        });
-        Ok(Some(Segment { readable, unknown, hidden, revision }))
+        let hidden = unknown
+            .as_ref()
+            .map_or(0, |range| writes.points_in(range).take(SCAN_RESULTS_MAX as usize).count());
+        Ok(Some(Segment { readable, unknown, hidden }))
     }
 }
 
@@ -102,8 +127,6 @@ struct Segment {
     unknown: Option<KeyRange>,
     /// How many stored keys of that part pending writes may hide.
     hidden: usize,
-    /// The read revision, if it was needed to determine the readable part.
-    revision: Revision,
 }
 
 impl PageRead {

@@ -1,20 +1,18 @@
 //! Reads of a transaction that are not checked when it commits.
 
-use std::sync::Arc;
-
 use aspen_core::{Key, Value};
 use futures_util::stream::BoxStream;
 
-use crate::TransactionError;
-use crate::inner::{Inner, Isolation, stream_of};
+use crate::inner::Isolation;
 use crate::range_query::{RangePage, RangeQuery};
+use crate::{Transaction, TransactionError};
 
 /// Reads within a transaction that are not checked for conflicts. They weaken its isolation: make
 /// sure that the writes are correct even if the values read are stale or, in a store with
 /// several shards, inconsistent.
 #[derive(Clone)]
 pub struct SnapshotReads {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) tx: Transaction,
 }
 
 impl SnapshotReads {
@@ -23,7 +21,7 @@ impl SnapshotReads {
     /// # Errors
     /// See [`crate::Transaction::get`].
     pub async fn get(&self, key: &Key) -> Result<Option<Value>, TransactionError> {
-        self.inner.get(key, Isolation::Snapshot).await
+        self.tx.read_key(key, Isolation::Snapshot).await
     }
 
     /// Reads multiple keys, like [`crate::Transaction::get_many`].
@@ -31,7 +29,7 @@ impl SnapshotReads {
     /// # Errors
     /// See [`crate::Transaction::get_many`].
     pub async fn get_many(&self, keys: &[Key]) -> Result<Vec<Option<Value>>, TransactionError> {
-        self.inner.get_many(keys, Isolation::Snapshot).await
+        self.tx.read_keys(keys, Isolation::Snapshot).await
     }
 
     /// Reads the first page of a range, like [`crate::Transaction::get_range`].
@@ -42,7 +40,12 @@ impl SnapshotReads {
         &self,
         query: impl Into<RangeQuery>,
     ) -> Result<RangePage, TransactionError> {
-        self.inner.get_range(query.into(), Isolation::Snapshot).await
+        self.tx.read_page(query.into(), Isolation::Snapshot).await
+    }
+
+    /// See [`Transaction::frozen`].
+    pub async fn frozen(&self) -> Self {
+        self.tx.frozen().await.snapshot()
     }
 
     /// Reads a range page by page, like [`crate::Transaction::stream`].
@@ -50,6 +53,6 @@ impl SnapshotReads {
         &self,
         query: impl Into<RangeQuery>,
     ) -> BoxStream<'static, Result<(Key, Value), TransactionError>> {
-        stream_of(self.inner.clone(), query.into(), Isolation::Snapshot)
+        self.tx.read_pages(query.into(), Isolation::Snapshot)
     }
 }

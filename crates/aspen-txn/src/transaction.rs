@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use aspen_core::{
-    AtomicOperation, InvalidRequest, Key, KeyRange, KeyValueStore, LeaseId, Revision,
+    AtomicOperation, InvalidRequest, Key, KeyRange, KeyValueStore, LeaseId, Revision, Span,
     StampPosition, Value,
 };
 use futures_util::stream::BoxStream;
 
-use crate::inner::{Inner, Isolation, stream_of};
+use crate::calls::Call;
+use crate::inner::{Inner, Isolation};
 use crate::range_query::{RangePage, RangeQuery};
 use crate::retry_snapshot::RetrySnapshot;
 use crate::stored_reads::{Prefetched, StoredReads};
 use crate::write_set::{Lifetime, WriteSet};
-use crate::{RunOptions, SnapshotReads, TransactionError};
+use crate::{Prefix, RunOptions, SnapshotReads, TransactionError};
 
 /// A transaction that reads at one revision, sees its own writes, and buffers them until it
 /// commits.
@@ -24,10 +25,16 @@ use crate::{RunOptions, SnapshotReads, TransactionError};
 /// [`crate::Snapshot`].
 ///
 /// All reads are validated at commit, except those served from the transaction's own writes. Clones
-/// refer to the same transaction, and operations may run concurrently.
+/// refer to the same transaction, and operations may run concurrently; see
+/// [`Transaction::atomically`].
 #[derive(Clone)]
 pub struct Transaction {
     pub(crate) inner: Arc<Inner>,
+    pub(crate) prefix: Prefix,
+    /// The call that this handle belongs to.
+    pub(crate) call: Option<Arc<Call>>,
+    /// The writes that its reads see, if not the latest.
+    pub(crate) frozen: Option<Arc<WriteSet>>,
 }
 
 impl Transaction {
@@ -38,18 +45,38 @@ impl Transaction {
         prefetched: Option<Prefetched>,
     ) -> Self {
         let stored = StoredReads::new(store, Some(options.age_ms_max)).starting_from(prefetched);
-        Self { inner: Arc::new(Inner::new(stored)) }
+        Self::reading(stored)
     }
 
     /// Begins a transaction whose caller validates its reads, however it ends.
     pub(crate) fn with_lease_reads(store: Arc<dyn KeyValueStore>, options: &RunOptions) -> Self {
         let stored = StoredReads::new(store, Some(options.age_ms_max)).with_lease_reads();
-        Self { inner: Arc::new(Inner::new(stored)) }
+        Self::reading(stored)
     }
 
     /// Begins a transaction that reads a snapshot.
     pub(crate) fn on(snapshot: RetrySnapshot, options: &RunOptions) -> Self {
-        Self { inner: Arc::new(Inner::new(StoredReads::on(snapshot, options.age_ms_max))) }
+        Self::reading(StoredReads::on(snapshot, options.age_ms_max))
+    }
+
+    fn reading(stored: StoredReads) -> Self {
+        let inner = Arc::new(Inner::new(stored));
+        Self { inner, prefix: Prefix::default(), call: None, frozen: None }
+    }
+
+    pub(crate) fn confined_to(self, prefix: &Prefix) -> Self {
+        Self { prefix: prefix.clone(), ..self }
+    }
+
+    /// Returns the pending writes that a read sees if it begins now.
+    pub(crate) fn visible_writes(&self) -> Result<Arc<WriteSet>, TransactionError> {
+        let state = self.inner.open()?;
+        Ok(self.frozen.as_ref().unwrap_or(&state.writes).clone())
+    }
+
+    /// Like [`Transaction::frozen`], without waiting for a call that is writing.
+    pub(crate) fn freeze(&self) -> Self {
+        Self { frozen: self.visible_writes().ok(), ..self.clone() }
     }
 
     /// Reads a key.
@@ -57,7 +84,7 @@ impl Transaction {
     /// # Errors
     /// Like every read, returns a [`TransactionError`] that indicates whether a retry can help.
     pub async fn get(&self, key: &Key) -> Result<Option<Value>, TransactionError> {
-        self.inner.get(key, Isolation::Serializable).await
+        self.read_key(key, Isolation::Serializable).await
     }
 
     /// Reads multiple keys in one request. Returns one result per key, in the same order.
@@ -66,7 +93,7 @@ impl Transaction {
     /// See [`Transaction::get`]. Also fails if the request exceeds `READ_KEYS_MAX` or
     /// `READ_BYTES_MAX`; the error names the limit.
     pub async fn get_many(&self, keys: &[Key]) -> Result<Vec<Option<Value>>, TransactionError> {
-        self.inner.get_many(keys, Isolation::Serializable).await
+        self.read_keys(keys, Isolation::Serializable).await
     }
 
     /// Reads the first page of a range. The commit checks the part of the range that the page
@@ -79,22 +106,23 @@ impl Transaction {
         &self,
         query: impl Into<RangeQuery>,
     ) -> Result<RangePage, TransactionError> {
-        self.inner.get_range(query.into(), Isolation::Serializable).await
+        self.read_page(query.into(), Isolation::Serializable).await
     }
 
-    /// Reads a range page by page, as the stream is polled.
+    /// Reads a range page by page, as the stream is polled. It sees the transaction's writes so
+    /// far, and no later ones.
     pub fn stream(
         &self,
         query: impl Into<RangeQuery>,
     ) -> BoxStream<'static, Result<(Key, Value), TransactionError>> {
-        stream_of(self.inner.clone(), query.into(), Isolation::Serializable)
+        self.read_pages(query.into(), Isolation::Serializable)
     }
 
     /// Returns a handle for reads that are not checked for conflicts. They see the same revision
     /// and the transaction's own writes, but their results may be stale by the time it commits.
     /// Once the transaction has read several shards, they may see a later revision instead.
     pub fn snapshot(&self) -> SnapshotReads {
-        SnapshotReads { inner: self.inner.clone() }
+        SnapshotReads { tx: self.clone() }
     }
 
     /// Returns the revision at which the transaction reads. If nothing has been read yet, this sets
@@ -121,6 +149,7 @@ impl Transaction {
     /// # Errors
     /// See [`Transaction::read_revision`].
     pub async fn add_read_conflict_range(&self, range: KeyRange) -> Result<(), TransactionError> {
+        self.prefix.check_range(&range)?;
         self.inner.note_failed_read(self.inner.stored().revision_of(&range).await)?;
         self.inner.open()?.reads.add_range(range);
         Ok(())
@@ -141,7 +170,7 @@ impl Transaction {
     /// Like every write, fails if the transaction has finished or exceeds a limit. The error names
     /// the limit.
     pub fn set(&self, key: Key, value: Value) -> Result<(), TransactionError> {
-        self.write(|writes| writes.put(key, value, Lifetime::Unbounded))
+        self.write(key.clone(), |writes| writes.put(key, value, Lifetime::Unbounded))
     }
 
     /// Sets a key and attaches it to a lease, so that it is deleted when the lease ends.
@@ -154,7 +183,7 @@ impl Transaction {
         value: Value,
         lease: LeaseId,
     ) -> Result<(), TransactionError> {
-        self.write(|writes| writes.put(key, value, Lifetime::Lease(lease)))
+        self.write(key.clone(), |writes| writes.put(key, value, Lifetime::Lease(lease)))
     }
 
     /// Sets a key that expires no earlier than `ttl_ms` milliseconds after the commit, unless it is
@@ -168,7 +197,7 @@ impl Transaction {
         value: Value,
         ttl_ms: u64,
     ) -> Result<(), TransactionError> {
-        self.try_write(|writes| {
+        self.try_write(Span::Key(key.clone()), |writes| {
             aspen_core::expiry::KeyTtl::validate(ttl_ms)?;
             writes.put(key, value, Lifetime::TtlMs(ttl_ms));
             Ok(())
@@ -180,7 +209,7 @@ impl Transaction {
     /// # Errors
     /// See [`Transaction::set`].
     pub fn delete(&self, key: Key) -> Result<(), TransactionError> {
-        self.write(|writes| writes.delete(key))
+        self.write(key.clone(), |writes| writes.delete(key))
     }
 
     /// Removes every key in a range, including keys that other clients add before the commit.
@@ -189,7 +218,7 @@ impl Transaction {
     /// See [`Transaction::set`]. Also fails if the range covers only some of the possible final
     /// keys of a versionstamped key in this transaction.
     pub fn delete_range(&self, range: KeyRange) -> Result<(), TransactionError> {
-        self.try_write(|writes| writes.delete_range(range))
+        self.try_write(Span::Range(range.clone()), |writes| writes.delete_range(range))
     }
 
     /// Applies an atomic operation to the key's value at commit time. This reads nothing, so it
@@ -199,7 +228,7 @@ impl Transaction {
     /// # Errors
     /// See [`Transaction::set`].
     pub fn atomic(&self, key: Key, operation: AtomicOperation) -> Result<(), TransactionError> {
-        self.write(|writes| writes.atomic(key, operation))
+        self.write(key.clone(), |writes| writes.atomic(key, operation))
     }
 
     /// Sets a key, replacing the 10 zero bytes at `position` in the key or the value with the
@@ -215,7 +244,9 @@ impl Transaction {
         value: Value,
         position: StampPosition,
     ) -> Result<(), TransactionError> {
-        self.try_write(|writes| writes.put_versionstamped(key, value, position, None))
+        self.try_write(Span::Key(key.clone()), |writes| {
+            writes.put_versionstamped(key, value, position, None)
+        })
     }
 
     /// Like [`Transaction::set_versionstamped`], but attaches the key to a lease.
@@ -229,7 +260,9 @@ impl Transaction {
         position: StampPosition,
         lease: LeaseId,
     ) -> Result<(), TransactionError> {
-        self.try_write(|writes| writes.put_versionstamped(key, value, position, Some(lease)))
+        self.try_write(Span::Key(key.clone()), |writes| {
+            writes.put_versionstamped(key, value, position, Some(lease))
+        })
     }
 
     /// Checks that all reads so far are consistent, without ending the transaction or writing
@@ -271,8 +304,8 @@ impl Transaction {
         drop(self.inner.close());
     }
 
-    fn write(&self, change: impl FnOnce(&mut WriteSet)) -> Result<(), TransactionError> {
-        self.try_write(|writes| {
+    fn write(&self, key: Key, change: impl FnOnce(&mut WriteSet)) -> Result<(), TransactionError> {
+        self.try_write(Span::Key(key), |writes| {
             change(writes);
             Ok(())
         })
@@ -280,10 +313,17 @@ impl Transaction {
 
     fn try_write(
         &self,
+        span: Span,
         change: impl FnOnce(&mut WriteSet) -> Result<(), InvalidRequest>,
     ) -> Result<(), TransactionError> {
+        match &span {
+            Span::Key(key) => self.prefix.check_key(key)?,
+            Span::Range(range) => self.prefix.check_range(range)?,
+        }
         let mut state = self.inner.open()?;
-        change(&mut state.writes)?;
+        self.call.iter().try_for_each(|call| call.admit_write(self, &state.recent))?;
+        state.recent.add(span, self.call.as_deref());
+        change(Arc::make_mut(&mut state.writes))?;
         Ok(state.writes.check_limits()?)
     }
 }

@@ -18,7 +18,7 @@ use stamped_key::StampedKey;
 
 /// Pending writes, reduced to the operations that are still needed: cleared ranges come first, then
 /// one entry for each key, then puts whose keys are not known before the commit.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct WriteSet {
     cleared: RangeSet,
     points: BTreeMap<Key, PendingWrite>,

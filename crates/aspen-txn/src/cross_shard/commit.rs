@@ -15,6 +15,7 @@ use aspen_sharding::SHARDS_ASKED_MAX;
 use futures_util::future::join;
 use futures_util::stream::{self, StreamExt};
 use parking_lot::Mutex;
+use tracing::Instrument;
 
 use super::CommitOptions;
 use super::finisher::Finisher;
@@ -29,6 +30,7 @@ use crate::error::has_lost_session;
 pub(super) const SLOW_COMMIT_BYTES_MIN: usize = 128 * 1024;
 
 /// A transaction's part in each shard, and the deciding shard.
+#[derive(Clone)]
 pub(super) struct Parts {
     pub(super) deciding_shard: ShardId,
     pub(super) parts: BTreeMap<ShardId, Transaction>,
@@ -141,11 +143,13 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         hints: &CommitHints,
     ) -> Result<Results, WriteError> {
         let (mut lock_wait, mut has_met_lock) = (LockWait::new(&self.options), false);
-        let mut unlogged = UnloggedReads::of(parts, hints);
+        let mut unlogged = UnloggedReads::of(parts, hints).map(Arc::new);
+        let shared = Arc::new(parts.clone());
         let mut long_lock_ms = None;
         loop {
             let (began, lock_ms) = (runtime::now(), long_lock_ms.unwrap_or(self.options.lock_ms));
-            let (again, error) = match self.attempt(parts, unlogged.as_ref(), lock_ms).await {
+            let attempt = self.clone().spawn_attempt(shared.clone(), unlogged.clone(), lock_ms);
+            let (again, error) = match attempt.await {
                 Ok(results) => return Ok(results),
                 Err(CommitFailure::NotValidated) => {
                     unlogged = None;
@@ -181,6 +185,20 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         // Nodes refuse long locks from a scoped ticket.
         let scope = self.resolver.shard(parts.deciding_shard).ok()?.readable_keys().await.ok()?;
         (scope == KeyRange::all().into()).then(|| (2 * took.as_millis() as u64).min(LOCK_MS_MAX))
+    }
+
+    /// Runs an attempt as a task, so that it leaves no locks behind if its caller is dropped.
+    async fn spawn_attempt(
+        self,
+        parts: Arc<Parts>,
+        unlogged: Option<Arc<UnloggedReads>>,
+        lock_ms: u64,
+    ) -> Result<Results, CommitFailure> {
+        let attempt = async move { self.attempt(&parts, unlogged.as_deref(), lock_ms).await };
+        runtime::spawn(attempt.in_current_span()).await.unwrap_or_else(|error| {
+            let failure = WriteFailure::Unavailable(format!("the commit was interrupted: {error}"));
+            Err(CommitFailure::Final(WriteError::maybe_applied(failure)))
+        })
     }
 
     async fn attempt(

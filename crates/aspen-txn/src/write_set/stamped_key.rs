@@ -6,7 +6,7 @@ use aspen_core::{
 };
 
 /// A put of a key with the transaction's versionstamp in it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct StampedKey {
     pub(super) template: Key,
     pub(super) offset: u32,

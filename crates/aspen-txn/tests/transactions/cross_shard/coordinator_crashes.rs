@@ -56,6 +56,47 @@ fn transactions_of_a_dead_process_are_atomic() {
 }
 
 #[test]
+fn a_commit_that_is_dropped_leaves_no_lock_behind() {
+    for after_ms in 0..40 {
+        in_virtual_time(async {
+            let cluster = Cluster::new(5);
+            let client = cluster.client(Faults { delay_ms_max: 10, ..Faults::default() }, after_ms);
+            let tx = client.database.begin();
+            cluster.keys("k", 3).into_iter().for_each(|key| tx.set(key, value("new")).unwrap());
+            let _ = runtime::timeout(Duration::from_millis(after_ms), tx.commit()).await;
+            runtime::sleep(Duration::from_millis(200)).await;
+            let prepared = cluster.groups.iter().map(|it| it.store.prepared_transactions());
+            assert_eq!(prepared.sum::<usize>(), 0, "dropped after {after_ms} ms");
+        });
+    }
+}
+
+#[test]
+fn a_panic_on_a_state_that_never_existed_is_retried() {
+    in_virtual_time(async {
+        let cluster = Cluster::new(5);
+        let (client, keys) = (&cluster.healthy(), &cluster.keys("k", 2));
+        let mut attempts = 0;
+        let read = client.database.run(|tx| {
+            attempts += 1;
+            let is_first = attempts == 1;
+            async move {
+                let first = tx.get(&keys[0]).await?;
+                if is_first {
+                    let other = client.database.begin();
+                    keys.iter().try_for_each(|key| other.set(key.clone(), value("new")))?;
+                    other.commit().await?;
+                    runtime::sleep(Duration::from_millis(200)).await;
+                }
+                assert_eq!(first, tx.get(&keys[1]).await?);
+                Ok::<_, TransactionError>(first)
+            }
+        });
+        assert_eq!((read.await.unwrap(), attempts), (Some(value("new")), 2));
+    });
+}
+
+#[test]
 fn a_committed_transaction_is_finished_even_if_nobody_meets_its_locks() {
     in_virtual_time(async {
         let cluster = Cluster::new(5);
