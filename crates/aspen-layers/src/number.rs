@@ -46,7 +46,7 @@ pub fn integer_in(key: &Key, value: &[u8]) -> Result<i64, InvalidRequest> {
 }
 
 /// Adds to the JSON integer in a table entry, and returns the sum. A missing entry counts as 0, and
-/// the TTL is kept. Additions to one key in one transaction must not run concurrently.
+/// the TTL is kept.
 ///
 /// # Errors
 /// If the value or the sum is not a 64-bit integer, or the read fails.
@@ -55,9 +55,12 @@ pub async fn add_to_entry(
     key: &Key,
     delta: i64,
 ) -> Result<i64, TransactionError> {
-    let sum = sum(key, tx.get(key).await?.as_ref(), delta)?;
-    overwrite(tx, key.clone(), Value::new(sum.to_string().into_bytes())?)?;
-    Ok(sum)
+    tx.atomically(|tx| async move {
+        let sum = sum(key, tx.get(key).await?.as_ref(), delta)?;
+        overwrite(&tx, key.clone(), Value::new(sum.to_string().into_bytes())?)?;
+        Ok(sum)
+    })
+    .await
 }
 
 /// Like [`add_to_entry`], for a plain key. Decimal text stays text, and a new key gets 64 bits.
@@ -65,19 +68,24 @@ pub async fn add_to_entry(
 /// # Errors
 /// As [`add_to_entry`].
 pub async fn add_to_key(tx: &Transaction, key: &Key, delta: i64) -> Result<i64, TransactionError> {
-    if crate::table::is_entry_key(key) {
-        return add_to_entry(tx, key, delta).await;
+    tx.atomically(|tx| async move {
+        let current = tx.get(key).await?;
+        let sum = sum(key, current.as_ref(), delta)?;
+        overwrite(&tx, key.clone(), Value::new(in_form_of(key, current.as_ref(), sum))?)?;
+        Ok(sum)
+    })
+    .await
+}
+
+/// Encodes a key's next number in the form of its current one.
+pub fn in_form_of(key: &Key, current: Option<&Value>, number: i64) -> Vec<u8> {
+    let bits = number.to_le_bytes();
+    match current.and_then(|value| decimal(value.as_bytes())) {
+        Some((_, line_end)) => format!("{number}{line_end}").into_bytes(),
+        // A table holds JSON, and these bits would be read back as text.
+        None if crate::table::is_entry_key(key) || is_text(&bits) => number.to_string().into(),
+        None => bits.to_vec(),
     }
-    let current = tx.get(key).await?;
-    let sum = sum(key, current.as_ref(), delta)?;
-    let value = match current.as_ref().and_then(|value| decimal(value.as_bytes())) {
-        Some((_, line_end)) => format!("{sum}{line_end}").into_bytes(),
-        // These bits would be read back as text.
-        None if is_text(&sum.to_le_bytes()) => sum.to_string().into_bytes(),
-        None => sum.to_le_bytes().to_vec(),
-    };
-    overwrite(tx, key.clone(), Value::new(value)?)?;
-    Ok(sum)
 }
 
 /// Sets the value of a key. Unlike a put, this keeps its TTL or lease.

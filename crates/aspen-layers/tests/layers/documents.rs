@@ -10,6 +10,7 @@ mod latest;
 mod model;
 mod operations;
 mod orders;
+mod overlapping;
 mod public_data;
 mod queries;
 mod short_answers;

@@ -129,8 +129,11 @@ impl Message {
     /// # Errors
     /// As [`Message::ack`]. Return the error from the transaction, so that it writes nothing.
     pub async fn ack_in(&self, tx: &Transaction) -> Result<(), CoordinationError> {
-        self.attempts_in(tx).await?;
-        Ok(self.keys().try_for_each(|key| tx.delete(key))?)
+        tx.atomically(|tx| async move {
+            self.attempts_in(&tx).await?;
+            Ok(self.keys().try_for_each(|key| tx.delete(key))?)
+        })
+        .await
     }
 
     /// Resets the visibility timeout to `visibility` from now, replacing the remaining time.

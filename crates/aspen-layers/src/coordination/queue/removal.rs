@@ -40,6 +40,14 @@ impl Queue {
         tx: &Transaction,
         message: MessageRef,
     ) -> Result<bool, CoordinationError> {
+        tx.atomically(|tx| async move { self.remove_waiting(&tx, message).await }).await
+    }
+
+    async fn remove_waiting(
+        &self,
+        tx: &Transaction,
+        message: MessageRef,
+    ) -> Result<bool, CoordinationError> {
         let state = match message.0 {
             Target::Id(id) => self.state_of(tx, id).await?,
             Target::Scheduled { slot, .. } => self.find_scheduled(tx, message, slot).await?,

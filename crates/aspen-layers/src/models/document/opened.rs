@@ -34,6 +34,9 @@ pub(crate) enum DocumentWrite<'a> {
     Delete(&'a DocumentId),
 }
 
+/// Decides by the previous documents whether writes are made.
+pub(crate) type Condition<'a> = dyn Fn(&[Option<Body>]) -> bool + Sync + 'a;
+
 impl OpenedCollection {
     #[boxed]
     pub(crate) async fn newest(
@@ -64,6 +67,7 @@ impl OpenedCollection {
         &self,
         tx: &Transaction,
         writes: &[DocumentWrite<'_>],
+        condition: &Condition<'_>,
     ) -> Result<Vec<Option<Body>>, DocumentError> {
         let changes = writes.iter().map(|write| {
             Ok(match write {
@@ -76,6 +80,9 @@ impl OpenedCollection {
         });
         let changes = changes.collect::<Result<Vec<_>, DocumentError>>()?;
         let (before, all) = self.records.prepare(tx, changes).await?;
+        if !condition(&before) {
+            return Ok(before);
+        }
         // In between, so that a refused document adds no field and an error writes no document.
         self.fields.record(self.records.database(), writes).await?;
         self.records.write(tx, all).await?;

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::codec::Body;
 use super::metadata::Metadata;
-use super::opened::{DocumentWrite, is_outdated};
+use super::opened::{Condition, DocumentWrite, is_outdated};
 use super::{Collection, Document, DocumentError, DocumentId, Patch};
 use crate::index::Reader;
 
@@ -59,11 +59,27 @@ impl Collection {
         id: &DocumentId,
         document: &Value,
     ) -> Result<(), DocumentError> {
-        if self.upsert(tx, id, document).await? {
-            self.delete(tx, id).await?;
-            return Err(DocumentError::Missing { id: id.clone() });
-        }
-        Ok(())
+        let exists = |before: &[Option<Body>]| before.iter().all(Option::is_some);
+        let before = self.write_if(tx, &[DocumentWrite::Put(id, document)], &exists).await?;
+        exists(&before).ok_or_else(|| DocumentError::Missing { id: id.clone() })
+    }
+
+    /// Replaces a document unless this transaction has changed it since `old` was read. Returns
+    /// whether it did.
+    ///
+    /// # Errors
+    /// As [`Collection::insert`].
+    #[doc(hidden)]
+    pub async fn replace_unchanged(
+        &self,
+        tx: &Transaction,
+        old: &Document,
+        new: &Value,
+    ) -> Result<bool, DocumentError> {
+        let is_unchanged =
+            |before: &[Option<Body>]| matches!(before, [Some(body)] if body.text() == old.text());
+        let before = self.write_if(tx, &[DocumentWrite::Put(old.id(), new)], &is_unchanged).await?;
+        Ok(is_unchanged(&before))
     }
 
     /// Inserts or replaces a document; returns whether it is new.
@@ -128,8 +144,8 @@ impl Collection {
         patched.await?.ok_or_else(|| DocumentError::Missing { id: id.clone() })
     }
 
-    /// Replaces a document with the first result of `change`, and returns the second. Concurrent
-    /// calls in one transaction take turns, because they would overwrite each other.
+    /// Replaces a document with the first result of `change`, and returns the second. Changes of
+    /// one document in one transaction take turns, because `change` cannot run twice.
     ///
     /// # Errors
     /// As [`Collection::insert`], and those of `change`.
@@ -144,8 +160,9 @@ impl Collection {
         let lock = locks.0.lock().entry(id.to_string()).or_default().clone();
         let _alone = lock.lock().await;
         let Some(old) = self.get(tx, id).await? else { return Ok(None) };
-        let (new, result) = change(old)?;
-        self.write(tx, vec![DocumentWrite::Put(id, &new)]).await?;
+        let (new, result) = change(old.clone())?;
+        // An overlapping put or delete does not depend on the document, so it counts as the later.
+        self.replace_unchanged(tx, &old, &new).await?;
         Ok(Some(result))
     }
 
@@ -218,15 +235,35 @@ impl Collection {
         Ok(())
     }
 
-    /// Executes writes. The index layer rejects those of an outdated handle before anything is
-    /// written, so they can be repeated with the newest options.
     pub(super) async fn write(
         &self,
         tx: &Transaction,
         writes: Vec<DocumentWrite<'_>>,
     ) -> Result<Vec<Option<Body>>, DocumentError> {
+        self.write_if(tx, &writes, &|_| true).await
+    }
+
+    /// Executes writes as one call, and returns the previous documents.
+    #[boxed]
+    async fn write_if(
+        &self,
+        tx: &Transaction,
+        writes: &[DocumentWrite<'_>],
+        condition: &Condition<'_>,
+    ) -> Result<Vec<Option<Body>>, DocumentError> {
+        tx.atomically(|tx| async move { self.write_newest(&tx, writes, condition).await }).await
+    }
+
+    /// The index layer rejects the writes of an outdated handle before anything is written, so they
+    /// can be repeated with the newest options.
+    async fn write_newest(
+        &self,
+        tx: &Transaction,
+        writes: &[DocumentWrite<'_>],
+        condition: &Condition<'_>,
+    ) -> Result<Vec<Option<Body>>, DocumentError> {
         let opened = self.opened();
-        let written = opened.write(tx, &writes).await;
+        let written = opened.write(tx, writes, condition).await;
         let must_repeat = match &written {
             Err(DocumentError::Index(error)) => is_outdated(error),
             // The schema is checked first, and another client may have replaced it.
@@ -237,6 +274,6 @@ impl Collection {
             ) => Metadata::read(tx, self.subspace()).await?.generation > opened.metadata.generation,
             _ => false,
         };
-        if must_repeat { self.refresh().await?.write(tx, &writes).await } else { written }
+        if must_repeat { self.refresh().await?.write(tx, writes, condition).await } else { written }
     }
 }

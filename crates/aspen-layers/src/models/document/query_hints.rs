@@ -6,6 +6,7 @@ use aspen_txn::TransactionError;
 use super::codec::DocumentCodec;
 use super::field::ID_PATH;
 use super::metadata::Metadata;
+use super::opened::{OpenedCollection, is_outdated};
 use super::{Collection, DocumentError};
 use crate::index::{self, Catalog, Intent, Reader};
 use crate::models::document_layout::integer_of;
@@ -25,7 +26,7 @@ impl Collection {
         query: &Query,
     ) -> Result<index::Collection<DocumentCodec>, DocumentError> {
         let mut opened = self.opened();
-        let mut catalogs = opened.records.inner.catalogs(reader).await.map_err(QueryError::from)?;
+        let mut catalogs = catalogs_for(&opened, reader).await?;
         let indexes = &opened.metadata.options.indexes;
         let is_unknown =
             |name: &String| name != ID_PATH && indexes.iter().all(|index| index.name != *name);
@@ -38,7 +39,7 @@ impl Collection {
                 Err(DocumentError::NoCollection { .. }) => {}
                 newest => opened = newest?,
             }
-            catalogs = opened.records.inner.catalogs(reader).await.map_err(QueryError::from)?;
+            catalogs = catalogs_for(&opened, reader).await?;
         }
         if let Some(known) = &self.known_fields {
             known.warn_of_others(query, &opened);
@@ -105,6 +106,24 @@ impl Collection {
 }
 
 /// Collects the tests of the field `id` that must hold, and that a document without it fails.
+/// Reads the catalogs. A transaction that is older than the handle runs again.
+async fn catalogs_for(
+    opened: &OpenedCollection,
+    reader: &Reader,
+) -> Result<Vec<Catalog>, QueryError> {
+    let records = &opened.records.inner;
+    let catalogs = records.catalogs(reader).await;
+    let is_older = |catalog: &Catalog| catalog.generation < opened.metadata.generation;
+    if let Reader::Transaction(tx) = reader
+        && catalogs.as_ref().map_or_else(is_outdated, |all| all.iter().any(is_older))
+    {
+        for keys in records.keys.iter() {
+            tx.require_latest(&keys.catalog_key()?).await?;
+        }
+    }
+    Ok(catalogs?)
+}
+
 fn id_tests<'a>(predicate: &'a Predicate, tests: &mut Vec<&'a Test>) {
     match predicate {
         Predicate::Field { path, test } if path == ID_FIELD && !test.passes(&Element::Null) => {

@@ -160,7 +160,7 @@ impl<C: Codec> Collection<C> {
         reader: impl Into<Reader>,
         keys: &[C::Key],
     ) -> Result<Vec<Option<C::Record>>, IndexError> {
-        let reader = reader.into();
+        let reader = reader.into().frozen().await;
         let stored = keys.iter().map(|key| self.inner.record_key(key));
         let stored = stored.collect::<Result<Vec<_>, _>>()?;
         let values = reader.get_in_batches(&stored).await?;
@@ -224,8 +224,8 @@ impl<C: Codec> Collection<C> {
     /// Changes records and their index entries; returns the record before each change. All reads
     /// take one or two requests, whatever the number of changes; the writes are sent by the commit.
     ///
-    /// Calls in one transaction must not overlap. Unique indexes are checked after all changes of a
-    /// call, so two records can swap a unique value within one call.
+    /// Calls that overlap in one transaction take turns. Unique indexes are checked after all
+    /// changes of a call, so two records can swap a unique value within one call.
     ///
     /// # Errors
     /// [`IndexError::NotUnique`], [`IndexError::UnknownIndex`], and errors of the codec, the
@@ -236,6 +236,7 @@ impl<C: Codec> Collection<C> {
         tx: &Transaction,
         changes: Vec<Change<C>>,
     ) -> Result<Vec<Option<C::Record>>, IndexError> {
+        let tx = &tx.exclusive().await;
         let (before, all) = self.prepare(tx, changes).await?;
         self.write(tx, all).await?;
         Ok(before)

@@ -32,6 +32,15 @@ impl Reader {
         }
     }
 
+    /// The same reads, which see no later write of their transaction.
+    pub(crate) async fn frozen(self) -> Self {
+        match self {
+            Self::Transaction(tx) => Self::Transaction(tx.frozen().await),
+            Self::SnapshotReads(reads) => Self::SnapshotReads(reads.frozen().await),
+            snapshot @ Self::Snapshot(_) => snapshot,
+        }
+    }
+
     /// Reads keys; one result for each, in the same order.
     #[boxed]
     pub(crate) async fn get_many(

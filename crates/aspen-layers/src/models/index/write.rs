@@ -111,22 +111,24 @@ impl<C: Codec> PartitionWrite<'_, C> {
         keys.extend(wanted.keys().cloned());
         let reader = Reader::from(self.tx);
         let mut values = reader.get_in_batches(&keys).await?.into_iter();
-        let stored_catalog =
-            values.next().flatten().ok_or_else(|| self.collection.no_collection())?;
-        let catalog_cache = &self.collection.catalog_cache;
-        let definitions = &self.collection.indexes;
-        let catalog = catalog_cache.get_or_decode(
-            self.partition,
-            &stored_catalog,
-            self.keys(),
-            definitions,
-        )?;
+        let catalog = self.catalog(values.next().flatten());
+        if catalog.is_err() {
+            // The handle may be newer than the transaction.
+            self.tx.require_latest(&keys[0]).await?;
+        }
+        let catalog = catalog?;
         let mut changed_records = BTreeMap::new();
         for ((stored, key), value) in wanted.into_iter().zip(values) {
             let changed = self.read_record(&catalog, key, stored.clone(), value).await?;
             changed_records.insert(stored, changed);
         }
         Ok((catalog, changed_records))
+    }
+
+    fn catalog(&self, stored: Option<Value>) -> Result<Arc<DecodedCatalog>, IndexError> {
+        let CollectionInner { catalog_cache, indexes, .. } = self.collection;
+        let stored = stored.ok_or_else(|| self.collection.no_collection())?;
+        catalog_cache.get_or_decode(self.partition, &stored, self.keys(), indexes)
     }
 
     /// A record as it is stored, before any change.

@@ -56,7 +56,7 @@ impl<C: Codec> Collection<C> {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<Results<(C::Key, C::Record)>, QueryError> {
-        let reader = reader.into();
+        let reader = reader.into().frozen().await;
         let plan = plan(self, &reader, query.into(), None, None).await?;
         let limit = plan.query.limit;
         let rows = self.execution(reader, plan.query, plan.choice, None).rows(None, limit);
@@ -99,6 +99,7 @@ impl<C: Codec> Collection<C> {
         query: Query,
         fields: Vec<String>,
     ) -> Result<BoxStream<'static, Result<Row<C>, QueryError>>, QueryError> {
+        let reader = reader.frozen().await;
         let plan = plan(self, &reader, query, Some(&fields), None).await?;
         let limit = plan.query.limit;
         Ok(self.execution(reader, plan.query, plan.choice, Some(fields)).rows(None, limit))

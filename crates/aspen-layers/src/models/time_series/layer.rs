@@ -60,8 +60,8 @@ pub struct TimeSeriesLayer {
 }
 
 impl TimeSeriesLayer {
-    /// Creates a layer that uses the database's store and options. Writes are idempotent and are
-    /// retried after unknown outcomes, except those of [`super::PointBatch::append`].
+    /// Creates a layer that uses the database's store, options and prefix. Writes are idempotent
+    /// and are retried after unknown outcomes, except those of [`super::PointBatch::append`].
     pub fn new(database: &Database) -> Self {
         let options = RunOptions {
             idempotent: true,
@@ -70,8 +70,8 @@ impl TimeSeriesLayer {
         };
         let database = database.with_options(options).unwrap_or_else(|_| database.clone());
         Self {
+            prefix: [database.prefix().as_bytes(), PREFIX_DEFAULT].concat().into(),
             database,
-            prefix: Bytes::from_static(PREFIX_DEFAULT),
             progress: RemovalProgress::default(),
             groups: Arc::default(),
         }

@@ -1,9 +1,12 @@
 //! Stores points as part of the caller's transaction.
 
+use std::mem::DropGuard;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
 use aspen_core::InvalidRequest;
 use aspen_core::runtime::boxed;
 use aspen_txn::Transaction;
-use tokio::sync::Mutex;
 
 use super::{DROPPED_ATTEMPTS_MAX, IngestFailure, Ingested, dropped_repeatedly, write};
 use crate::time_series::batch::SeriesPoints;
@@ -11,20 +14,10 @@ use crate::time_series::registry::id_of;
 use crate::time_series::series::SeriesId;
 use crate::time_series::{PointBatch, Series, TimeSeries, TimeSeriesError};
 
-/// Locked during each call, because concurrent calls would overwrite each other's blocks.
 #[derive(Default)]
 struct TransactionIngest {
     /// Whether the transaction may read ids that are not committed, and so must not be cached.
-    has_registered: bool,
-}
-
-/// Keeps a transaction from committing blocks without their roll-ups.
-struct EndOnDrop<'a>(&'a Transaction);
-
-impl Drop for EndOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.end();
-    }
+    has_registered: AtomicBool,
 }
 
 impl TimeSeries {
@@ -39,13 +32,14 @@ impl TimeSeries {
         tx: &Transaction,
         batch: PointBatch,
     ) -> Result<Ingested, TimeSeriesError> {
-        let state = tx.attachment::<Mutex<TransactionIngest>>();
-        let unfinished = EndOnDrop(tx);
-        let (mut state, mut ingested) = (state.lock().await, Ingested::default());
+        let state = tx.attachment::<TransactionIngest>();
+        // Blocks must not be committed without their roll-ups.
+        let unfinished = DropGuard::new(tx, Transaction::end);
+        let (tx, mut ingested) = (&tx.exclusive().await, Ingested::default());
         for (series, points) in batch.series {
-            ingested.points += self.write_in(tx, &mut state, &series, points.sorted()).await?;
+            ingested.points += self.write_in(tx, &state, &series, points.sorted()).await?;
         }
-        std::mem::forget(unfinished);
+        DropGuard::dismiss(unfinished);
         Ok(ingested)
     }
 
@@ -53,7 +47,7 @@ impl TimeSeries {
     async fn write_in(
         &self,
         tx: &Transaction,
-        state: &mut TransactionIngest,
+        state: &TransactionIngest,
         series: &Series,
         points: SeriesPoints,
     ) -> Result<u64, TimeSeriesError> {
@@ -80,7 +74,7 @@ impl TimeSeries {
     async fn id_in(
         &self,
         tx: &Transaction,
-        state: &mut TransactionIngest,
+        state: &TransactionIngest,
         series: &Series,
     ) -> Result<SeriesId, TimeSeriesError> {
         if let Some(id) = self.cached_id(series) {
@@ -88,12 +82,12 @@ impl TimeSeries {
         }
         let name = self.registry.name_key(series)?;
         let Some(found) = tx.get(&name).await? else {
-            state.has_registered = true;
+            state.has_registered.store(true, Relaxed);
             self.registry.check_open(tx).await?;
             return self.registry.add(tx, series, name).await;
         };
         let id = id_of(&found)?;
-        if !state.has_registered {
+        if !state.has_registered.load(Relaxed) {
             self.cache_ids(vec![series.clone()], &[id]);
         }
         Ok(id)
