@@ -44,14 +44,10 @@ impl Atomic {
         (self.make)(operand)
     }
 
-    /// A number as an operand of 64 bits. Only `add` takes negative ones: the others compare
-    /// unsigned numbers.
+    /// A number as an operand of 64 bits.
     pub(super) fn number(&self, number: i128) -> Result<Value, String> {
-        let bytes = match (u64::try_from(number), i64::try_from(number)) {
-            (Ok(number), _) => number.to_le_bytes(),
-            (_, Ok(number)) if self.name == "add" => number.to_le_bytes(),
-            _ => return Err(format!("{number} is out of range for {}", self.name)),
-        };
+        let out_of_range = |_| format!("{number} is out of range for {}", self.name);
+        let bytes = i64::try_from(number).map_err(out_of_range)?.to_le_bytes();
         Value::new(bytes.to_vec()).map_err(|error| error.to_string())
     }
 }

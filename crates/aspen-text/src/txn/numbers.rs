@@ -1,19 +1,18 @@
-//! `add`, `max` and `min` on numbers as they are stored.
+//! `add`, `max`, `min` and `append` on values as they are stored.
 //!
-//! The atomic operations of the store take every value for a little-endian number: the text `100`
-//! plus 1 would be `200` with five zero bytes. So the command looks at the values first. A number
-//! that is text stays text: it is changed by an operation with the same effect on exactly the value
-//! that was found. What is no number is refused. The transaction is rejected when a value has
-//! changed since (a read conflict), and is made anew.
+//! The store's atomic operations take every value for an unsigned little-endian number, wrap
+//! around, and drop an append that does not fit. So the command looks at the values first. It
+//! computes the signed result, or refuses, and sends an operation with that effect on exactly the
+//! value that was found. The transaction is rejected when a value has changed since (a read
+//! conflict), and is made anew.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::{
     AtomicOperation, Key, KeyRange, Operation, ReadConflict, ReadReply, Revision,
-    TRANSACTION_OPERATIONS_MAX, Transaction, Value,
+    TRANSACTION_OPERATIONS_MAX, Transaction, VALUE_BYTES_MAX, Value,
 };
 use aspen_layers::number;
-use aspen_layers::table::is_entry_key;
 
 use crate::text;
 
@@ -41,15 +40,16 @@ pub fn number_keys(transaction: &Transaction) -> Vec<Key> {
     keys.into_iter().cloned().collect()
 }
 
-/// The key and the operation of a step that changes a number of 64 bits.
+/// The key and the operation of a step that changes a number of 64 bits, or appends.
 fn changed_number(operation: &Operation) -> Option<(&Key, &AtomicOperation)> {
-    use AtomicOperation::{Add, Max, Min};
+    use AtomicOperation::{Add, AppendIfFits, Max, Min};
     match operation {
         Operation::Atomic { key, operation: operation @ (Add(by) | Max(by) | Min(by)) }
             if by.len() == size_of::<u64>() =>
         {
             Some((key, operation))
         }
+        Operation::Atomic { key, operation: operation @ AppendIfFits(_) } => Some((key, operation)),
         _ => None,
     }
 }
@@ -103,9 +103,7 @@ fn fit(operations: &[Operation], mut values: Values) -> Result<Vec<Operation>, S
                 let current = values.get(key).and_then(Option::as_ref);
                 let change = fit_change(key, change, current).map_err(|problem| {
                     let key = text::escape(key.as_bytes());
-                    format!(
-                        "nothing was written, because the value of {key} is not a number: {problem}"
-                    )
+                    format!("nothing was written, because the value of {key} {problem}")
                 })?;
                 Operation::Atomic { key: key.clone(), operation: change }
             }
@@ -144,34 +142,28 @@ fn fit_change(
     change: &AtomicOperation,
     current: Option<&Value>,
 ) -> Result<AtomicOperation, String> {
-    let Some(current) = current.map(Value::as_bytes) else {
-        // A table holds JSON. Each of these operations sets a missing key to its operand.
-        let start = if matches!(change, AtomicOperation::Min(_)) { i128::MAX } else { 0 };
-        return match changed_decimal(change, start).filter(|_| is_entry_key(key)) {
-            Some(number) => replacement(&[], number.to_string().as_bytes()),
-            None => Ok(change.clone()),
-        };
+    let (old, operand) = (current.map_or(&[][..], Value::as_bytes), change.operand().as_bytes());
+    if matches!(change, AtomicOperation::AppendIfFits(_)) {
+        let too_long = || format!("would exceed {VALUE_BYTES_MAX} bytes (VALUE_BYTES_MAX)");
+        return (old.len() + operand.len() <= VALUE_BYTES_MAX)
+            .then(|| change.clone())
+            .ok_or_else(too_long);
+    }
+    let not_a_number = |_| {
+        let shown = text::excerpt(old, REFUSED_CHARS_MAX);
+        format!("is not a number: {shown} is not a 64-bit integer in decimal or binary form")
     };
-    if let Some((number, line_end)) = number::decimal(current) {
-        let changed =
-            changed_decimal(change, number).ok_or_else(|| format!("{number} is too large"))?;
-        return replacement(current, format!("{changed}{line_end}").as_bytes());
-    }
-    if number::is_text(current) || current.len() > size_of::<u64>() {
-        let shown = text::excerpt(current, REFUSED_CHARS_MAX);
-        return Err(format!("{shown} is neither a decimal integer nor a 64-bit binary integer"));
-    }
-    Ok(change.clone())
-}
-
-fn changed_decimal(change: &AtomicOperation, number: i128) -> Option<i128> {
-    let operand = change.operand().as_bytes().try_into().ok()?;
-    let unsigned = i128::from(u64::from_le_bytes(operand));
-    match change {
-        AtomicOperation::Max(_) => Some(number.max(unsigned)),
-        AtomicOperation::Min(_) => Some(number.min(unsigned)),
-        _ => number.checked_add(i64::from_le_bytes(operand).into()),
-    }
+    let stored = current.map(|_| number::integer_in(key, old).map_err(not_a_number)).transpose()?;
+    let operand = operand.try_into().map_or(0, i64::from_le_bytes);
+    let changed = match (change, stored) {
+        (_, None) => operand,
+        (AtomicOperation::Max(_), Some(stored)) => stored.max(operand),
+        (AtomicOperation::Min(_), Some(stored)) => stored.min(operand),
+        (_, Some(stored)) => stored
+            .checked_add(operand)
+            .ok_or_else(|| format!("would overflow 64 bits by adding {operand} to {stored}"))?,
+    };
+    replacement(old, &number::in_form_of(key, current, changed))
 }
 
 /// Makes the new value out of the old one. Unlike a put it keeps the key's lease, also that of a

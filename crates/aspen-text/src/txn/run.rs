@@ -11,7 +11,8 @@ use super::numbers::{Fitted, number_keys};
 /// An error from [`write()`].
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// An operation on a number met another value. Nothing was written.
+    /// An operation on a number met another value or overflowed, or an append did not fit. Nothing
+    /// was written.
     #[error("{0}")]
     NotANumber(String),
     /// The numbers could not be read. Nothing was written.

@@ -38,6 +38,17 @@ fn a_number_keeps_the_form_that_it_has() {
 }
 
 #[test]
+fn binary_numbers_are_signed_and_no_operand_is_dropped() {
+    assert_eq!(changed(None, "add n -5\nmax n 3"), binary(3));
+    assert_eq!(changed(None, "add n 3\nmin n -5"), binary(-5));
+    assert_eq!(changed(None, "max n -5"), binary(-5));
+    assert!(changed(Some(&i64::MAX.to_le_bytes()), "add n 1").unwrap_err().contains("overflow"));
+    let full = vec![b'a'; VALUE_BYTES_MAX];
+    assert!(changed(Some(&full), "append n b").unwrap_err().contains("VALUE_BYTES_MAX"));
+    assert_eq!(changed(Some(b"a"), "append n b"), text("ab"));
+}
+
+#[test]
 fn only_a_new_table_entry_becomes_json() {
     let five = Value::new(5_u64.to_le_bytes().to_vec()).unwrap();
     for operation in [AtomicOperation::Add, AtomicOperation::Max, AtomicOperation::Min] {
@@ -96,8 +107,10 @@ fn only_the_branch_that_fails_is_left_out() {
 proptest! {
     #[test]
     fn text_is_added_to_as_on_paper(number in any::<i64>(), by in any::<i64>()) {
-        let sum = i128::from(number) + i128::from(by);
         let changed = changed(Some(number.to_string().as_bytes()), &format!("add n {by}"));
-        prop_assert_eq!(changed, text(&sum.to_string()));
+        match number.checked_add(by) {
+            Some(sum) => prop_assert_eq!(changed, text(&sum.to_string())),
+            None => prop_assert!(changed.unwrap_err().contains("overflow")),
+        }
     }
 }

@@ -144,7 +144,7 @@ fn errors_name_the_line() {
         ("\nget a --limit 1", "line 2: --limit requires a range"),
         ("\ndel a b c", "line 2: del needs KEY, FROM TO"),
         ("\nadd n x", "line 2: \"x\" is not a number"),
-        ("\nmax n -1", "line 2: -1 is out of range for max"),
+        ("\nmax n 9223372036854775808", "line 2: 9223372036854775808 is out of range for max"),
         ("\nappend n", "line 2: append needs KEY and VALUE"),
     ] {
         let found = parse(script.as_bytes()).unwrap_err().to_string();
