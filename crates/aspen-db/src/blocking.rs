@@ -36,7 +36,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt};
 use tokio::runtime::Runtime;
 
 use crate::{
@@ -192,8 +192,16 @@ impl Aspen {
     }
 
     /// Runs a closure in a transaction; see [`crate::Aspen::transact`].
-    pub fn transact<T>(&self, mut body: impl FnMut(Transaction) -> Result<T>) -> Result<T> {
-        wait(self.0.transact(|tx| std::future::ready(body(Transaction(tx)))))
+    pub fn transact<T>(&self, body: impl FnMut(Transaction) -> Result<T>) -> Result<T> {
+        self.try_transact(body)
+    }
+
+    /// See [`crate::Aspen::try_transact`].
+    pub fn try_transact<T, E: From<Error>>(
+        &self,
+        mut body: impl FnMut(Transaction) -> Result<T, E>,
+    ) -> Result<T, E> {
+        wait(self.0.try_transact(|tx| std::future::ready(body(Transaction(tx)))).map(Ok))?
     }
 
     /// Streams the result of a query; see [`crate::Aspen::sql_pages`].
@@ -255,6 +263,11 @@ impl Transaction {
     /// Deletes a key if it exists.
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<()> {
         self.0.delete(key)
+    }
+
+    /// See [`crate::Transaction::outside`].
+    pub fn outside<T>(&self, calls: impl FnOnce() -> Result<T>) -> Result<T> {
+        wait(self.0.outside(async { calls() }))
     }
 
     scans!();

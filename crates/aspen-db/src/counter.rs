@@ -31,7 +31,6 @@ impl Transaction {
     /// Adds to the integer in a key, and returns the sum; see [`Aspen::add`].
     pub async fn add(&self, key: impl AsRef<[u8]>, delta: i64) -> Result<i64> {
         let key = to_key(key)?;
-        let _alone = self.attempt.adding.lock().await;
         Ok(add_to_key(self.raw(), &key, delta).await?)
     }
 

@@ -88,7 +88,7 @@ impl Aspen {
         indexes: Vec<DocumentIndex>,
     ) -> Result<layer::Collection> {
         let collections = Collections::in_namespace(&self.layers.namespace);
-        let database = self.if_open()?.database();
+        let database = self.unless_closed()?.database();
         let path = collections.resolve(database, [name]).await?;
         let stored = collections.create_or_open(database, path, options).await?;
         let existing = stored.indexes().await?;
@@ -182,7 +182,7 @@ impl<T: DocumentType + 'static> Collection<T> {
 
     /// Finds the documents that match a [`Predicate`] or [`Query`], in one consistent state.
     pub fn find(&self, query: impl Into<Query>) -> Items<T> {
-        Items::new(&self.db, find(self.documents.clone(), None, query.into()))
+        Items::latest(&self.db, find(self.documents.clone(), None, query.into()))
     }
 
     /// Counts the documents that match.

@@ -74,7 +74,7 @@ impl EmbeddedNode {
             drop(asked);
         });
         let shared = Shared { node: Some(Self { is_offline, stop }), ..shared };
-        Aspen::new(Arc::new(shared), Default::default())
+        Aspen::new(Arc::new(shared))
     }
 
     pub(crate) async fn stop(&self) {

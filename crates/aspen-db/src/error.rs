@@ -5,13 +5,15 @@ use std::fmt;
 
 use aspen_backup::BackupError;
 use aspen_client::{ConnectError, has_closed_reason};
+use aspen_core::request::RequestError;
 use aspen_core::{
     ClassifiedError, ControlError, ErrorKind, InvalidKey, InvalidRequest, ReadError, SqlError,
     ValueTooLarge, WatchError, WriteError,
 };
 use aspen_layers::coordination::CoordinationError;
+use aspen_layers::directory::DirectoryError;
 use aspen_layers::feed::FeedError;
-use aspen_layers::tuple::PackError;
+use aspen_layers::tuple::{PackError, UnpackError};
 use aspen_txn::TransactionError;
 
 type Cause = Box<dyn StdError + Send + Sync>;
@@ -163,6 +165,9 @@ macro_rules! from_errors {
 
 from_errors!(ReadError, WriteError, WatchError, SqlError, ControlError);
 from_errors!(ConnectError, TransactionError, CoordinationError, BackupError);
+from_errors!(RequestError, DirectoryError);
+#[cfg(feature = "documents")]
+from_errors!(aspen_layers::index::IndexError);
 #[cfg(feature = "documents")]
 from_errors!(aspen_layers::query::QueryError, aspen_layers::document::DocumentError);
 #[cfg(feature = "time-series")]
@@ -186,23 +191,20 @@ impl From<PackError> for Error {
     }
 }
 
-impl From<InvalidRequest> for Error {
-    fn from(error: InvalidRequest) -> Self {
-        Self::new(ErrorKind::Invalid, error)
-    }
+/// Converts errors that all come from the caller's input.
+macro_rules! from_invalid_input {
+    ($($type:ty),*) => {
+        $(impl From<$type> for Error {
+            fn from(error: $type) -> Self {
+                Self::new(ErrorKind::Invalid, error)
+            }
+        })*
+    };
 }
 
-impl From<InvalidKey> for Error {
-    fn from(error: InvalidKey) -> Self {
-        Self::new(ErrorKind::Invalid, error)
-    }
-}
-
-impl From<ValueTooLarge> for Error {
-    fn from(error: ValueTooLarge) -> Self {
-        Self::new(ErrorKind::Invalid, error)
-    }
-}
+from_invalid_input!(InvalidRequest, InvalidKey, ValueTooLarge, UnpackError);
+#[cfg(feature = "documents")]
+from_invalid_input!(aspen_layers::document::PatchError);
 
 #[cfg(feature = "node")]
 impl From<aspen_node::StartError> for Error {

@@ -16,7 +16,7 @@ impl Aspen {
         value: impl AsRef<[u8]>,
         expiry: impl Into<Expiry>,
     ) -> Result<()> {
-        let success = expiry.into().put(to_key(key)?, to_value(value)?)?;
+        let success = expiry.into().put(self.key(key)?, to_value(value)?)?;
         let transaction = aspen_core::Transaction { success, ..Default::default() };
         self.write(WriteCommand::Transaction(transaction)).await.map(drop)
     }
@@ -28,7 +28,7 @@ impl Aspen {
         value: impl AsRef<[u8]>,
         expiry: impl Into<Expiry>,
     ) -> Result<bool> {
-        let key = to_key(key)?;
+        let key = self.key(key)?;
         let compares = vec![Compare::mod_revision(key.clone(), Revision::ZERO)];
         let success = expiry.into().put(key, to_value(value)?)?;
         let transaction = aspen_core::Transaction { compares, success, ..Default::default() };
@@ -37,14 +37,14 @@ impl Aspen {
 
     /// Returns the time until a key expires, or `None` if it is permanent or does not exist.
     pub async fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Duration>> {
-        Ok(self.if_open()?.client().key_ttl(&to_key(key)?).await?.flatten())
+        Ok(self.if_open()?.client().key_ttl(&self.key(key)?).await?.flatten())
     }
 
     /// Replaces a key's expiry or lease, and returns whether the key exists. Watches see a put of
     /// the same value.
     #[doc(alias = "persist", alias = "touch")]
     pub async fn expire(&self, key: impl AsRef<[u8]>, expiry: impl Into<Expiry>) -> Result<bool> {
-        let (key, expiry) = (to_key(key)?, expiry.into());
+        let (key, expiry) = (self.key(key)?, expiry.into());
         Ok(self.if_open()?.database().expire(&key, expiry).await?)
     }
 }

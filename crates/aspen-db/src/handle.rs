@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use aspen_client::{Client, ClientOptions, ConnectError, Ticket};
 use aspen_core::runtime::boxed;
-use aspen_core::{ControlRequest, ControlResponse, ErrorKind, KeyValueStore, Rights};
+use aspen_core::{
+    ControlRequest, ControlResponse, ErrorKind, Key, KeyRange, KeyValueStore, Rights,
+};
 use aspen_layers::Namespace;
 use aspen_layers::coordination::Coordinator;
 use aspen_txn::{Database, RunOptions};
 
-use crate::keys::to_millis;
+use crate::keys::{to_key, to_millis};
 use crate::{Error, Result};
 
 /// A handle to a database: embedded, remote or in memory.
@@ -103,7 +105,11 @@ impl Aspen {
 
     /// Returns a handle whose tables, collections, time series, locks, elections and queues are
     /// stored under `prefix`, within this handle's own namespace. A ticket that is limited to some
-    /// prefixes needs one. Plain keys are never prefixed.
+    /// prefixes needs one.
+    ///
+    /// Plain keys are never prefixed, so they must begin with the namespace. Other keys are
+    /// refused, and scans and watches leave them out. SQL's `kv` table and [`Aspen::client`] still
+    /// reach all keys that the ticket allows.
     ///
     /// ```
     /// # #[tokio::main]
@@ -119,8 +125,8 @@ impl Aspen {
     /// # Errors
     /// If the namespace exceeds 512 bytes.
     pub fn namespace(&self, prefix: impl AsRef<[u8]>) -> Result<Self> {
-        let namespace = Namespace::new(self.layers.namespace.join(prefix))?;
-        Ok(Self::view(self.shared.clone(), namespace, self.database().clone()))
+        let namespace = Namespace::new(self.layers.namespace.join(&prefix))?;
+        Ok(Self::view(self.shared.clone(), namespace, self.database().within(prefix.as_ref())))
     }
 
     /// Returns a handle with other limits for transactions. An `attempt` may take 5 seconds by
@@ -141,9 +147,9 @@ impl Aspen {
         Ok(Self::view(self.shared.clone(), self.layers.namespace.clone(), database))
     }
 
-    pub(crate) fn new(shared: Arc<Shared>, namespace: Namespace) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
         let database = Database::new(Arc::new(shared.client.clone()));
-        Self::view(shared, namespace, database)
+        Self::view(shared, Namespace::default(), database)
     }
 
     fn view(shared: Arc<Shared>, namespace: Namespace, database: Database) -> Self {
@@ -178,12 +184,30 @@ impl Aspen {
         self.shared.client.close().await;
     }
 
-    /// Returns this handle unless it is closed. A closed client would fail as if it timed out.
+    /// Returns this handle unless it is closed, or a transaction's closure is calling.
     pub(crate) fn if_open(&self) -> Result<&Self> {
+        self.refuse_in_transaction()?;
+        self.unless_closed()
+    }
+
+    /// For calls that a closure may make. A closed client would fail as if it timed out.
+    pub(crate) fn unless_closed(&self) -> Result<&Self> {
         if self.shared.is_closed.load(Ordering::Relaxed) {
             return Err(Error::invalid("the database is closed"));
         }
         Ok(self)
+    }
+
+    /// Converts a plain key, which must lie in this handle's namespace.
+    pub(crate) fn key(&self, key: impl AsRef<[u8]>) -> Result<Key> {
+        let key = to_key(key)?;
+        self.database().prefix().check_key(&key)?;
+        Ok(key)
+    }
+
+    /// Returns the part of a range that lies in this handle's namespace.
+    pub(crate) fn clamp(&self, range: KeyRange) -> Result<KeyRange> {
+        Ok(self.database().prefix().clamp(&range)?)
     }
 
     /// Returns the underlying client, for leases, revisions, stale reads and cluster operations.
@@ -205,7 +229,7 @@ pub(crate) fn client_options(request_timeout: Duration) -> ClientOptions {
 /// Wraps a client that has options of its own.
 impl From<Client> for Aspen {
     fn from(client: Client) -> Self {
-        Self::new(Arc::new(Shared::new(client)), Namespace::default())
+        Self::new(Arc::new(Shared::new(client)))
     }
 }
 

@@ -16,13 +16,13 @@ use crate::{Aspen, KeyBounds, Result, Scan};
 impl Aspen {
     /// Returns the value of a key, or `None` if it does not exist.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        let mut reply = self.if_open()?.client().read(ReadRequest::one(to_key(key)?)).await?;
+        let mut reply = self.if_open()?.client().read(ReadRequest::one(self.key(key)?)).await?;
         Ok(reply.values.pop().flatten().map(|entry| entry.value.into_bytes()))
     }
 
     /// Sets the value of a key, and removes its TTL if it has one.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        let (key, value) = (to_key(key)?, to_value(value)?);
+        let (key, value) = (self.key(key)?, to_value(value)?);
         self.write(WriteCommand::Set { key, value }).await.map(drop)
     }
 
@@ -34,7 +34,7 @@ impl Aspen {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<()> {
-        let (key, value, ttl_ms) = (to_key(key)?, to_value(value)?, to_millis(ttl));
+        let (key, value, ttl_ms) = (self.key(key)?, to_value(value)?, to_millis(ttl));
         let operations = vec![Operation::PutTtl { key, value, ttl_ms }];
         self.write(WriteCommand::Batch { operations }).await.map(drop)
     }
@@ -45,7 +45,7 @@ impl Aspen {
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<bool> {
-        let (key, value) = (to_key(key)?, to_value(value)?);
+        let (key, value) = (self.key(key)?, to_value(value)?);
         Ok(self.write(WriteCommand::CompareAndSwap { key, expected: None, value }).await?.succeeded)
     }
 
@@ -57,36 +57,47 @@ impl Aspen {
         expected: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<bool> {
-        let (key, expected, value) = (to_key(key)?, Some(to_value(expected)?), to_value(value)?);
+        let (key, expected, value) = (self.key(key)?, Some(to_value(expected)?), to_value(value)?);
         Ok(self.write(WriteCommand::CompareAndSwap { key, expected, value }).await?.succeeded)
     }
 
     /// Deletes a key. Returns whether it existed.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        let outcome = self.write(WriteCommand::Delete { key: to_key(key)? }).await?;
+        let outcome = self.write(WriteCommand::Delete { key: self.key(key)? }).await?;
         Ok(matches!(outcome.results[..], [OperationResult::Deleted { count: 1.. }]))
     }
 
     /// Deletes every plain key that starts with a prefix, atomically; at most 100,000 of each
     /// shard. Tables and other layers stay, unless the prefix is this handle's
-    /// [namespace](Aspen::namespace), which is then cleared.
+    /// [namespace](Aspen::namespace), which is then cleared. A larger namespace is cleared in
+    /// batches; if that is interrupted, call it again.
     ///
     /// # Errors
     /// If the prefix is empty, names a layer's keys, or covers another namespace's layers.
     pub async fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
+        let deletion = self.plain_deletion(prefix.as_ref())?;
+        let is_namespace = self.database().prefix().as_bytes() == prefix.as_ref();
+        match deletion.command(self.if_open()?.client()).await? {
+            WriteCommand::DeleteRange { range } if is_namespace => self.clear_range(range).await,
+            command => self.write(command).await.map(drop),
+        }
+    }
+
+    pub(crate) fn plain_deletion(&self, prefix: &[u8]) -> Result<PlainDeletion> {
         let deletion = PlainDeletion::new(&self.layers.namespace, prefix_range(prefix))?;
-        self.write(deletion.command(self.if_open()?.client()).await?).await.map(drop)
+        self.database().prefix().check_range(&prefix_range(prefix))?;
+        Ok(deletion)
     }
 
     /// Reads the keys in a range, such as `"a".."m"`, with their values.
     pub fn range(&self, range: impl KeyBounds<Key: AsRef<[u8]>>) -> Scan<Bytes, Bytes> {
-        Scan::bytes(Source::Latest(self.clone()), byte_range(range))
+        Scan::bytes(Source::Latest(self.clone()), self.clamp(byte_range(range)))
     }
 
     /// Reads the keys that start with a prefix, with their values. An empty prefix reads all.
     #[doc(alias = "scan")]
     pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Scan<Bytes, Bytes> {
-        Scan::bytes(Source::Latest(self.clone()), prefix_range(prefix))
+        Scan::bytes(Source::Latest(self.clone()), self.clamp(prefix_range(prefix)))
     }
 
     pub(crate) async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome> {

@@ -87,6 +87,7 @@ mod handle;
 mod json;
 mod keys;
 mod multi_get;
+mod outer_calls;
 mod scan;
 #[cfg(feature = "node")]
 mod sharing;

@@ -3,7 +3,6 @@
 use aspen_core::{Consistency, Key, KeyValueStore, ReadRequest};
 use bytes::Bytes;
 
-use crate::keys::to_key;
 use crate::scan::Source;
 use crate::{Aspen, Result, Snapshot, Transaction};
 
@@ -14,7 +13,7 @@ impl Aspen {
         &self,
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<Vec<Option<Bytes>>> {
-        let keys = to_keys(keys)?;
+        let keys = to_keys(self, keys)?;
         Source::Latest(self.clone()).get_many(keys).await
     }
 }
@@ -25,7 +24,7 @@ impl Transaction {
         &self,
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<Vec<Option<Bytes>>> {
-        let keys = to_keys(keys)?;
+        let keys = to_keys(&self.db, keys)?;
         self.source().get_many(keys).await
     }
 }
@@ -36,7 +35,7 @@ impl Snapshot {
         &self,
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<Vec<Option<Bytes>>> {
-        let keys = to_keys(keys)?;
+        let keys = to_keys(&self.db, keys)?;
         self.source().get_many(keys).await
     }
 }
@@ -59,6 +58,6 @@ impl Source {
     }
 }
 
-fn to_keys(keys: impl IntoIterator<Item: AsRef<[u8]>>) -> Result<Vec<Key>> {
-    keys.into_iter().map(to_key).collect()
+fn to_keys(db: &Aspen, keys: impl IntoIterator<Item: AsRef<[u8]>>) -> Result<Vec<Key>> {
+    keys.into_iter().map(|key| db.key(key)).collect()
 }

@@ -23,11 +23,22 @@ pub struct Items<T> {
 
 impl<T: 'static> Items<T> {
     pub(crate) fn new(db: &Aspen, stream: impl Stream<Item = Result<T>> + Send + 'static) -> Self {
-        let stream = match db.if_open() {
+        let stream = match db.unless_closed() {
             Ok(_) => stream.fuse().boxed(),
             Err(closed) => stream::iter([closed]).map(Err).boxed(),
         };
         Self { stream, _db: db.clone() }
+    }
+
+    /// For results of the latest state, which a transaction's closure must not ask for.
+    pub(crate) fn latest(
+        db: &Aspen,
+        stream: impl Stream<Item = Result<T>> + Send + 'static,
+    ) -> Self {
+        match db.refuse_in_transaction() {
+            Ok(()) => Self::new(db, stream),
+            Err(refusal) => Self::new(db, stream::iter([refusal]).map(Err)),
+        }
     }
 
     /// Returns the next result, or `None` after the last one.
@@ -125,8 +136,8 @@ pub struct Scan<K, V> {
 }
 
 impl Scan<Bytes, Bytes> {
-    pub(crate) fn bytes(source: Source, range: KeyRange) -> Self {
-        Self::new(source, Ok(range), Arc::new(AsBytes))
+    pub(crate) fn bytes(source: Source, range: Result<KeyRange>) -> Self {
+        Self::new(source, range, Arc::new(AsBytes))
     }
 }
 

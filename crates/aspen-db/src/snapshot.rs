@@ -5,7 +5,6 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::bounds::{byte_range, prefix_range};
-use crate::keys::to_key;
 use crate::scan::Source;
 use crate::{Aspen, KeyBounds, Result, Scan};
 
@@ -49,18 +48,18 @@ pub struct Snapshot {
 impl Snapshot {
     /// Returns the value of a key, or `None` if it does not exist.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        let entry = self.if_open()?.get(&to_key(key)?).await?;
+        let entry = self.if_open()?.get(&self.db.key(key)?).await?;
         Ok(entry.map(|entry| entry.value.into_bytes()))
     }
 
     /// Reads the keys in a range, with their values.
     pub fn range(&self, range: impl KeyBounds<Key: AsRef<[u8]>>) -> Scan<Bytes, Bytes> {
-        Scan::bytes(self.source(), byte_range(range))
+        Scan::bytes(self.source(), self.db.clamp(byte_range(range)))
     }
 
     /// Reads the keys that start with a prefix, with their values.
     pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Scan<Bytes, Bytes> {
-        Scan::bytes(self.source(), prefix_range(prefix))
+        Scan::bytes(self.source(), self.db.clamp(prefix_range(prefix)))
     }
 
     /// Returns the underlying snapshot, for its position and for other layers.
@@ -69,7 +68,7 @@ impl Snapshot {
     }
 
     pub(crate) fn if_open(&self) -> Result<&aspen_txn::Snapshot> {
-        self.db.if_open().map(|_| &self.state)
+        self.db.unless_closed().map(|_| &self.state)
     }
 
     pub(crate) fn source(&self) -> Source {

@@ -13,6 +13,7 @@ use aspen_layers::number;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::keys::{to_key, to_value};
 use crate::scan::Source;
 use crate::tuple::{PackElement, PackTuple};
 use crate::{
@@ -284,14 +285,47 @@ impl<K: TableKey, V: DeserializeOwned + 'static> TransactionTable<K, V> {
     }
 
     async fn add_stored(&self, key: &[u8], delta: i64) -> Result<i64> {
-        let key = crate::keys::to_key(key)?;
-        let _alone = self.tx.attempt.adding.lock().await;
-        let current = self.tx.raw().get(&key).await?;
-        let sum = number::sum(&key, current.as_ref(), delta)?;
-        let json = sum.to_string();
-        self.codec.decode_value(key.as_bytes(), json.as_bytes())?;
-        number::overwrite(self.tx.raw(), key, crate::keys::to_value(json)?)?;
-        Ok(sum)
+        let key = &to_key(key)?;
+        let add = |tx: aspen_txn::Transaction| async move {
+            let sum = number::sum(key, tx.get(key).await?.as_ref(), delta)?;
+            let json = sum.to_string();
+            self.codec.decode_value(key.as_bytes(), json.as_bytes())?;
+            number::overwrite(&tx, key.clone(), to_value(json)?)?;
+            Ok(sum)
+        };
+        self.tx.raw().atomically(add).await
+    }
+
+    /// Deletes a key, and returns the value that it had.
+    #[doc(alias = "pop", alias = "remove")]
+    pub async fn take(&self, key: impl AsKey<K>) -> Result<Option<V>> {
+        let key = &to_key(self.codec.encode_key(key)?)?;
+        let take = |tx: aspen_txn::Transaction| async move {
+            let found = tx.get(key).await?;
+            found.iter().try_for_each(|_| tx.delete(key.clone())).map(|()| found)
+        };
+        let json = self.tx.raw().atomically(take).await?;
+        json.map(|json| self.codec.decode_value(key.as_bytes(), json.as_bytes())).transpose()
+    }
+
+    /// Sets a key only if it does not exist. Returns whether it was set.
+    pub async fn put_if_absent<W: Serialize + ?Sized>(
+        &self,
+        key: impl AsKey<K>,
+        value: &W,
+    ) -> Result<bool>
+    where
+        V: Borrow<W>,
+    {
+        let key = &to_key(self.codec.encode_key(key)?)?;
+        let value = &to_value(self.codec.encode_value(value)?)?;
+        let put = |tx: aspen_txn::Transaction| async move {
+            if tx.get(key).await?.is_some() {
+                return Ok(false);
+            }
+            tx.set(key.clone(), value.clone()).map(|()| true)
+        };
+        Ok(self.tx.raw().atomically(put).await?)
     }
 
     /// Deletes all entries. One transaction can delete at most 100,000 keys of a shard.

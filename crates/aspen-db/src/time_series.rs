@@ -34,7 +34,7 @@ use crate::{Aspen, Error, Result, Transaction};
 impl Aspen {
     /// Opens a collection of time series, creating it if needed. A new one keeps all its points.
     pub async fn time_series(&self, name: &str) -> Result<TimeSeries> {
-        let layer = self.if_open()?.layers.time_series.clone().in_namespace(&self.layers.namespace);
+        let layer = &self.unless_closed()?.layers.time_series;
         let series = match layer.open(name).await {
             Err(TimeSeriesError::Missing { .. }) => {
                 match layer.create(name, TimeSeriesOptions::default()).await {

@@ -10,21 +10,22 @@ use bytes::Bytes;
 use crate::bounds::{byte_range, prefix_range};
 use crate::keys::{to_key, to_millis, to_value};
 use crate::scan::Source;
-use crate::{Aspen, KeyBounds, Result, Scan};
+use crate::{Aspen, Error, KeyBounds, Result, Scan};
 
 impl Aspen {
     /// Runs a closure in a strictly serializable transaction, and commits it if it returns `Ok`.
     ///
     /// The closure runs again if something that it read has changed in the meantime, so it must
     /// have no side effects outside the transaction. If it returns an error, nothing is written.
+    /// Its calls through other handles of this database fail; see [`Transaction::outside`].
     ///
     /// On several shards, an attempt that is retried may have seen inconsistent data; see
     /// [`Transaction`]. Unless a request fails or times out, a closure that only reads runs at most
     /// three times, and no writer waits for it.
     ///
     /// Write it as `async |tx| { .. }`, which borrows what it uses. A closure that is `async move`,
-    /// or that mutates a captured variable, does not compile; return results instead. To use `?` on
-    /// an error of your own, map it with [`Error::custom`](crate::Error::custom).
+    /// or that mutates a captured variable, does not compile; return results instead. To return an
+    /// error of your own, use [`Aspen::try_transact`].
     ///
     /// ```
     /// use aspen_db::Error;
@@ -53,15 +54,53 @@ impl Aspen {
     /// retried like a conflict, and retries stop after 30 seconds. For other limits, use
     /// [`Aspen::with_timeouts`].
     #[doc(alias = "txn", alias = "transaction", alias = "batch")]
-    pub async fn transact<T, F>(&self, mut body: impl FnMut(Transaction) -> F) -> Result<T>
+    pub async fn transact<T, F>(&self, body: impl FnMut(Transaction) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
+        self.try_transact(body).await
+    }
+
+    /// Like [`Aspen::transact`], for a closure with an error type of its own.
+    ///
+    /// ```
+    /// #[derive(Debug)]
+    /// enum OrderError {
+    ///     SoldOut,
+    ///     Database(aspen_db::Error),
+    /// }
+    ///
+    /// impl From<aspen_db::Error> for OrderError {
+    ///     fn from(error: aspen_db::Error) -> Self {
+    ///         Self::Database(error)
+    ///     }
+    /// }
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> aspen_db::Result<()> {
+    /// # let db = aspen_db::Aspen::memory().await?;
+    /// let order = db.try_transact(async |tx| match tx.add("lamps", -1).await? {
+    ///     ..0 => Err(OrderError::SoldOut),
+    ///     left => Ok(left),
+    /// });
+    /// assert!(matches!(order.await, Err(OrderError::SoldOut)));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn try_transact<T, E, F>(
+        &self,
+        mut body: impl FnMut(Transaction) -> F,
+    ) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+        E: From<Error>,
+    {
         let run = |tx| {
             let attempt = Arc::<Attempt>::default();
-            let result = body(Transaction { tx, db: self.clone(), attempt: attempt.clone() });
+            let tx = Transaction { tx, db: self.clone(), attempt: attempt.clone() };
+            let result = self.enclose(|| body(tx));
             async move {
-                let value = result.await?;
+                let value = result.await.map_err(RunError)?;
                 let deleted = std::mem::take(&mut *attempt.deleted());
                 for deletion in deleted {
                     deletion.check(self.client()).await?;
@@ -69,19 +108,28 @@ impl Aspen {
                 Ok(value)
             }
         };
-        self.if_open()?.database().run(run).await
+        self.if_open()?.database().run(run).await.map_err(|RunError(error)| error)
+    }
+}
+
+/// Lets the errors of the retry loop become the closure's error type.
+struct RunError<E>(E);
+
+impl<E: From<Error>, Cause: Into<Error>> From<Cause> for RunError<E> {
+    fn from(cause: Cause) -> Self {
+        Self(cause.into().into())
     }
 }
 
 /// One attempt of a transaction; see [`Aspen::transact`].
 ///
 /// Reads see the transaction's own writes. Writes are buffered until the commit, so they need no
-/// `await`.
+/// `await`. Calls that overlap behave as if they ran in some order, and a scan or query does not
+/// see the writes that follow its first result.
 ///
 /// The attempt whose result or error is returned has read one consistent state. On several shards,
-/// an earlier attempt can see each shard at a different time before it is retried. A panic is not
-/// retried, so return an error if the data looks impossible. Reads from [`Aspen::snapshot`] always
-/// see one state.
+/// an earlier attempt can see each shard at a different time before it is retried, even if it
+/// panics. Reads from [`Aspen::snapshot`] always see one state.
 #[derive(Clone)]
 pub struct Transaction {
     pub(crate) tx: aspen_txn::Transaction,
@@ -92,8 +140,6 @@ pub struct Transaction {
 /// The state that the clones of a [`Transaction`] share.
 #[derive(Default)]
 pub(crate) struct Attempt {
-    /// Concurrent additions would read the same value, and one would be lost.
-    pub(crate) adding: tokio::sync::Mutex<()>,
     /// The deleted prefixes, which are checked before the commit.
     deleted: Mutex<Vec<PlainDeletion>>,
 }
@@ -134,19 +180,19 @@ impl Transaction {
     /// [`Aspen::delete_prefix`] would, and if the prefix spans a layer's prefix that has plain
     /// keys.
     pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
-        let deletion = PlainDeletion::new(&self.db.layers.namespace, prefix_range(prefix))?;
+        let deletion = self.db.plain_deletion(prefix.as_ref())?;
         self.attempt.deleted().push(deletion.clone());
         Ok(deletion.ranges().iter().try_for_each(|range| self.tx.delete_range(range.clone()))?)
     }
 
     /// Reads the keys in a range, with their values.
     pub fn range(&self, range: impl KeyBounds<Key: AsRef<[u8]>>) -> Scan<Bytes, Bytes> {
-        Scan::bytes(self.source(), byte_range(range))
+        Scan::bytes(self.source(), self.db.clamp(byte_range(range)))
     }
 
     /// Reads the keys that start with a prefix, with their values.
     pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Scan<Bytes, Bytes> {
-        Scan::bytes(self.source(), prefix_range(prefix))
+        Scan::bytes(self.source(), self.db.clamp(prefix_range(prefix)))
     }
 
     /// Returns the underlying transaction, for atomic operations, versionstamps and other layers.

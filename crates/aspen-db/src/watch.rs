@@ -74,6 +74,7 @@ impl<K: 'static, V: 'static> Watch<K, V> {
         options: &FeedOptions,
         decoder: Arc<dyn Decoder<K, V>>,
     ) -> Result<Self> {
+        let range = db.clamp(range)?;
         let feed = Feed::open_with(db.if_open()?.database(), db.client(), range, options).await?;
         Ok(Self::new(db, feed, move |event| decode(&*decoder, event)))
     }
@@ -83,6 +84,7 @@ impl<K: 'static, V: 'static> Watch<K, V> {
         range: KeyRange,
         decoder: Arc<dyn Decoder<K, V>>,
     ) -> Result<(Scan<K, V>, Self)> {
+        let range = db.clamp(range)?;
         let snapshot = db.if_open()?.database().snapshot_of(&range).await?;
         let after = FeedPosition::new(db.client(), &range, snapshot.position().clone());
         let changes = Self::start(db, range.clone(), &resuming(&after), decoder.clone()).await?;

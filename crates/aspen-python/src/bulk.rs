@@ -22,7 +22,7 @@ impl BulkRun {
 
     fn read(&self, tx: &Transaction) -> Result<Call> {
         let tx = tx.0.get()?.raw().clone();
-        self.0.call(|run| async move {
+        self.0.call_anywhere(|run| async move {
             Ok(run.read().await.read(&tx).await?.into_iter().map(Document).collect::<Vec<_>>())
         })
     }
@@ -32,12 +32,12 @@ impl BulkRun {
         let tx = tx.0.get()?.raw().clone();
         let edit = |new: Option<DocumentJson>| new.map_or(Edit::Keep, |new| Edit::Replace(new.0));
         let edits = documents.into_iter().map(edit).collect();
-        self.0.call(|run| async move { Ok(run.read().await.write(&tx, edits).await?) })
+        self.0.call_anywhere(|run| async move { Ok(run.read().await.write(&tx, edits).await?) })
     }
 
     fn delete(&self, tx: &Transaction) -> Result<Call> {
         let tx = tx.0.get()?.raw().clone();
-        self.0.call(|run| async move {
+        self.0.call_anywhere(|run| async move {
             let run = run.read().await;
             let edits = vec![Edit::Delete; run.read(&tx).await?.len()];
             Ok(run.write(&tx, edits).await?)

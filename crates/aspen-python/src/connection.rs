@@ -5,8 +5,11 @@ use std::sync::{Arc, Weak};
 
 use aspen_db::Aspen;
 use parking_lot::Mutex;
+use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
 
 use crate::call::{Call, Output};
+use crate::exit::call_python;
 use crate::failure::{Failure, Result};
 use crate::flag::Flag;
 use crate::process::{Process, ProcessLocal};
@@ -15,6 +18,8 @@ pub(crate) struct Connection {
     pub(crate) process: &'static Process,
     pub(crate) db: Aspen,
     pub(crate) closed: Flag,
+    /// Each transaction that is being run holds a clone.
+    pub(crate) transactions: Arc<()>,
 }
 
 /// The connections of a process, which are closed when the interpreter exits.
@@ -33,7 +38,8 @@ impl Connections {
 
 impl Connection {
     pub(crate) fn new(process: &'static Process, db: Aspen) -> Arc<Self> {
-        let connection = Arc::new(Self { process, db, closed: Flag::default() });
+        let connection =
+            Arc::new(Self { process, db, closed: Flag::default(), transactions: Arc::default() });
         let mut open = process.connections.0.lock();
         open.retain(|other| other.strong_count() > 0);
         open.push(Arc::downgrade(&connection));
@@ -43,6 +49,24 @@ impl Connection {
     pub(crate) async fn close(&self) {
         self.closed.set();
         self.db.clone().close().await;
+    }
+
+    pub(crate) fn id(&self) -> usize {
+        std::ptr::from_ref(self).addr()
+    }
+
+    /// Fails if the caller is the function of one of this connection's transactions.
+    pub(crate) fn refuse_in_transaction(&self) -> Result<()> {
+        static REFUSE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        if Arc::strong_count(&self.transactions) == 1 {
+            return Ok(());
+        }
+        // Calls are created only on threads that are already attached.
+        let refuse = |py: Python<'_>| {
+            let function = REFUSE.import(py, "aspen_db._scope", "refuse_in_transaction")?;
+            function.call1((self.id(),)).map(drop)
+        };
+        call_python(|| Python::attach(refuse)).map_err(Failure::Python)
     }
 
     /// Runs a wait that has no end of its own.
@@ -56,12 +80,19 @@ impl Connection {
 pub(crate) struct Object<T> {
     value: T,
     pub(crate) connection: Arc<Connection>,
+    /// Whether it belongs to a transaction or a snapshot. A transaction may use no other objects.
+    is_view: bool,
 }
 
 impl<T> Object<T> {
     /// Returns a handle for another object of the same connection.
     pub(crate) fn attach<U>(&self, value: U) -> Handle<U> {
-        Handle::new(self.connection.clone(), value)
+        Handle::of(Object { value, connection: self.connection.clone(), is_view: self.is_view })
+    }
+
+    /// Like [`Object::attach`], for a transaction or a snapshot.
+    pub(crate) fn attach_view<U>(&self, value: U) -> Handle<U> {
+        Handle::of(Object { value, connection: self.connection.clone(), is_view: true })
     }
 
     /// Fails if `other` belongs to another connection.
@@ -86,7 +117,11 @@ pub(crate) struct Handle<T>(ProcessLocal<Arc<Object<T>>>);
 
 impl<T> Handle<T> {
     pub(crate) fn new(connection: Arc<Connection>, value: T) -> Self {
-        Self(ProcessLocal::new(connection.process, Arc::new(Object { value, connection })))
+        Self::of(Object { value, connection, is_view: false })
+    }
+
+    fn of(object: Object<T>) -> Self {
+        Self(ProcessLocal::new(object.connection.process, Arc::new(object)))
     }
 
     pub(crate) fn even_if_closed(&self) -> Result<&Arc<Object<T>>> {
@@ -110,6 +145,22 @@ impl<T> Handle<T> {
     }
 
     pub(crate) fn call<R: Output, F>(&self, work: impl FnOnce(Arc<Object<T>>) -> F) -> Result<Call>
+    where
+        F: Future<Output = Result<R>> + Send + 'static,
+    {
+        let object = self.get()?;
+        if !object.is_view {
+            object.connection.refuse_in_transaction()?;
+        }
+        self.call_anywhere(work)
+    }
+
+    /// For a call that a transaction's function may make: it takes the transaction, or only opens a
+    /// handle.
+    pub(crate) fn call_anywhere<R: Output, F>(
+        &self,
+        work: impl FnOnce(Arc<Object<T>>) -> F,
+    ) -> Result<Call>
     where
         F: Future<Output = Result<R>> + Send + 'static,
     {

@@ -47,6 +47,10 @@ into_python!(Document, |document, py| {
     call_python(|| CLASS.import(py, "aspen_db._types", "Document")?.call1(arguments))
 });
 
+/// A document as it was read, for [`Collection::replace_unchanged`].
+#[pyclass(frozen, module = "aspen_db._native")]
+pub(crate) struct StoredDocument(layer::Document);
+
 /// A collection, alone or within a transaction or snapshot.
 #[pyclass(frozen, module = "aspen_db._native")]
 pub(crate) struct Collection(pub(crate) Handle<View>);
@@ -97,7 +101,7 @@ impl Collection {
             indexes,
             placement: placement.unwrap_or_default(),
         };
-        let call = db.0.call(|db| async move {
+        let call = db.0.call_anywhere(|db| async move {
             let documents = db.raw_collection(&name, options).await?;
             if schema.is_some() && documents.options().schema != schema {
                 return Err(Failure::invalid(format!(
@@ -187,6 +191,21 @@ impl Collection {
         })
     }
 
+    fn get_to_replace(&self, id: String) -> Result<Call> {
+        let id = DocumentId::new(id)?;
+        self.0.call(|view| async move {
+            let found = view.documents.get(view.reader().await?, &id).await?;
+            Ok(found.map(|found| (Document(found.clone()), StoredDocument(found))))
+        })
+    }
+
+    fn replace_unchanged(&self, old: &StoredDocument, new: DocumentJson) -> Result<Call> {
+        let (old, new) = (old.0.clone(), new.0);
+        self.0.call(|view| async move {
+            view.transact(async |tx| view.documents.replace_unchanged(&tx, &old, &new).await).await
+        })
+    }
+
     fn delete(&self, id: String) -> Result<Call> {
         let id = DocumentId::new(id)?;
         self.0.call(|view| async move {
@@ -209,7 +228,7 @@ impl Collection {
             let (snapshot, feed) =
                 documents.snapshot_and_watch(view.connection.db.client()).await?;
             let current = View { documents, reader: Some(Reader::Snapshot(snapshot)) };
-            Ok((Self(view.attach(current)), feed::of_documents(&view, feed)))
+            Ok((Self(view.attach_view(current)), feed::of_documents(&view, feed)))
         })
     }
 

@@ -41,6 +41,7 @@ pub(crate) enum Failure {
     Closed(&'static str),
     Forked,
     Panicked(String),
+    Python(PyErr),
 }
 
 impl Failure {
@@ -64,6 +65,7 @@ impl From<Failure> for PyErr {
                 "this handle was opened before a fork; open the database again in this process",
             ),
             Failure::Panicked(message) => InternalError::new_err(message),
+            Failure::Python(error) => error,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Locks and elections.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use aspen_db::Error;
@@ -59,10 +60,21 @@ struct GuardState {
     held: Weak<Held>,
     ended: Arc<Flag>,
     holder: Mutex<Option<Holder>>,
+    /// Whether the program knows that it holds it. If not, it is released when it is dropped.
+    is_delivered: AtomicBool,
+}
+
+impl Drop for GuardState {
+    fn drop(&mut self) {
+        if let Some(holder) = self.holder.get_mut().take().filter(|_| *self.is_delivered.get_mut())
+        {
+            let _ = holder.keep.send(());
+        }
+    }
 }
 
 struct Holder {
-    /// Dropping it starts the release.
+    /// Dropping it starts the release. After a send, it is held until the database is closed.
     keep: oneshot::Sender<()>,
     task: JoinHandle<Result<(), Error>>,
 }
@@ -73,7 +85,8 @@ impl Guard {
         let held = Arc::downgrade(&owned);
         let (keep, released) = oneshot::channel();
         let task = runtime::spawn(hold(connection.clone(), owned, ended.clone(), released));
-        let state = GuardState { held, ended, holder: Mutex::new(Some(Holder { keep, task })) };
+        let holder = Mutex::new(Some(Holder { keep, task }));
+        let state = GuardState { held, ended, holder, is_delivered: AtomicBool::new(false) };
         Self { token, state: Handle::new(connection.clone(), state) }
     }
 }
@@ -86,7 +99,12 @@ async fn hold(
 ) -> Result<(), Error> {
     let until_released = async {
         tokio::select! {
-            _ = &mut released => return,
+            kept = &mut released => {
+                if kept.is_ok() {
+                    held.lost().await;
+                }
+                return;
+            }
             () = held.lost() => ended.set(),
         }
         let _ = released.await;
@@ -117,6 +135,12 @@ impl Guard {
             Ok(lock.map(|lock| Self::new(&db.connection, lock.token(), Held::Lock(lock))))
         });
         call?.spawned()
+    }
+
+    /// Keeps it from being released by the garbage collector.
+    fn deliver(&self) -> Result<()> {
+        self.state.even_if_closed()?.is_delivered.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     fn is_held(&self) -> bool {

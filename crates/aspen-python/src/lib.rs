@@ -39,7 +39,7 @@ mod _native {
         call::Call,
         cursor::Cursor,
         database::{Database, close_all, connect, memory, open},
-        documents::Collection,
+        documents::{Collection, StoredDocument},
         feed::FeedSource,
         guard::{Election, Guard},
         log_queue::drain_log,

@@ -69,7 +69,7 @@ impl Queue {
     fn cancel_in(&self, tx: &Transaction, message: &str) -> Result<Call> {
         let (message, tx) = (message.parse::<MessageRef>()?, tx.0.get()?.clone());
         tx.require_same_database(self.0.get()?)?;
-        self.0.call(|queue| async move { Ok(tx.queue(&queue).cancel(message).await?) })
+        self.0.call_anywhere(|queue| async move { Ok(tx.queue(&queue).cancel(message).await?) })
     }
 
     fn purge(&self) -> Result<Call> {
@@ -184,7 +184,7 @@ impl Message {
         let tx = tx.0.get()?.clone();
         tx.require_same_database(self.unsettled.get()?)?;
         self.has_transaction.store(true, Ordering::Relaxed);
-        self.unsettled.call(|slot| async move {
+        self.unsettled.call_anywhere(|slot| async move {
             Ok(tx.ack(slot.read().await.as_ref().ok_or_else(settled)?).await?)
         })
     }

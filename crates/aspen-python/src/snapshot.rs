@@ -16,7 +16,7 @@ pub(crate) struct Snapshot(pub(crate) Handle<aspen_db::Snapshot>);
 impl Snapshot {
     #[staticmethod]
     fn take(db: &Database) -> Result<Call> {
-        db.0.call(|db| async move { Ok(Self(db.attach(db.snapshot().await?))) })
+        db.0.call(|db| async move { Ok(Self(db.attach_view(db.snapshot().await?))) })
     }
 
     fn get(&self, key: Data) -> Result<Call> {

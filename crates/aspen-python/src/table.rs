@@ -143,6 +143,14 @@ impl TransactionTable {
         self.0.call(|table| async move { Ok(table.add(key.0, delta).await?) })
     }
 
+    fn take(&self, key: Key) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.take(key.0).await?.map(found)) })
+    }
+
+    fn put_if_absent(&self, key: Key, value: JsonText) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.put_if_absent(key.0, &value.0).await?) })
+    }
+
     fn delete(&self, key: Key) -> Result<()> {
         self.0.with(|table| Ok(table.delete(key.0)?))
     }

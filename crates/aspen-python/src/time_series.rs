@@ -25,7 +25,7 @@ pub(crate) struct TimeSeries(Handle<time_series::TimeSeries>);
 impl TimeSeries {
     #[staticmethod]
     fn open(db: &Database, name: String) -> Result<Call> {
-        db.0.call(|db| async move { Ok(Self(db.attach(db.time_series(&name).await?))) })
+        db.0.call_anywhere(|db| async move { Ok(Self(db.attach(db.time_series(&name).await?))) })
     }
 
     fn record_all(&self, samples: Vec<Sample>) -> Result<Call> {

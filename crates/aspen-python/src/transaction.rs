@@ -1,9 +1,10 @@
 //! Transactions, whose body runs in Python between two steps of `Aspen::transact`.
 
+use std::sync::Arc;
+
 use aspen_db::Error;
-use aspen_db::raw::core::runtime;
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Fuse, FusedFuture};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use tokio::sync::{mpsc, oneshot};
@@ -26,21 +27,11 @@ struct BodyFailed;
 pub(crate) struct Attempts(Handle<Mutex<Option<Run>>>);
 
 struct Run {
-    transact: Fuse<BoxFuture<'static, Result<(), Error>>>,
+    transact: BoxFuture<'static, Result<(), Error>>,
     begun: mpsc::Receiver<(aspen_db::Transaction, oneshot::Sender<()>)>,
     /// Sending commits the current attempt, and dropping fails it.
     commit: Option<oneshot::Sender<()>>,
-}
-
-/// Finishes a commit that has begun, which would otherwise hold its shards' locks for seconds. Any
-/// other attempt fails, because its channels are gone.
-impl Drop for Run {
-    fn drop(&mut self) {
-        if !self.transact.is_terminated() {
-            self.begun.close();
-            runtime::spawn(std::mem::replace(&mut self.transact, Fuse::terminated()));
-        }
-    }
+    _counted: Arc<()>,
 }
 
 #[pymethods]
@@ -48,6 +39,7 @@ impl Attempts {
     #[new]
     fn new(db: &Database) -> Result<Self> {
         let db = db.0.get()?;
+        db.connection.refuse_in_transaction()?;
         let (begin, begun) = mpsc::channel(1);
         let body = move |tx| {
             let (commit, committed) = oneshot::channel();
@@ -56,8 +48,14 @@ impl Attempts {
             committed.map(|committed| committed.map_err(|_| Error::custom(BodyFailed)))
         };
         let owned = db.clone();
-        let transact = async move { owned.transact(body).await }.boxed().fuse();
-        Ok(Self(db.attach(Mutex::new(Some(Run { transact, begun, commit: None })))))
+        let transact = async move { owned.transact(body).await }.boxed();
+        let _counted = db.connection.transactions.clone();
+        Ok(Self(db.attach_view(Mutex::new(Some(Run { transact, begun, commit: None, _counted })))))
+    }
+
+    /// Identifies the database, whichever handle names it.
+    fn database(&self) -> Result<usize> {
+        Ok(self.0.get()?.connection.id())
     }
 
     /// Ends the current attempt, if any. The result is the next one, or `None` if it was the last.

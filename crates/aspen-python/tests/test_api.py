@@ -76,14 +76,14 @@ async def test_watches_and_ttls(db):
         assert await listed(watch) == []
 
 
-@pytest.mark.filterwarnings("ignore::aspen_db.TransactionWarning")
 async def test_a_transaction_runs_again_after_a_conflict(db):
     seen = []
 
     async def body(tx):
         seen.append(await done(tx.get("a")))
         if len(seen) == 1:
-            await done(db.put("a", "other"))
+            with tx.outside():
+                await done(db.put("a", "other"))
         tx.put("b", seen[-1] or "")
         tx.delete("a")
         return await listed(tx.range())

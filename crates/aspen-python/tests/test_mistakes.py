@@ -1,6 +1,7 @@
 """Common mistakes raise an error or a warning that names the fix."""
 
 import asyncio
+import gc
 import pickle
 import time
 
@@ -8,49 +9,84 @@ import pytest
 from support import done, listed, transact
 
 import aspen_db
-from aspen_db import InvalidError, TransactionWarning, aio
+from aspen_db import InvalidError, aio
+
+OUTSIDE = "not part of the running transaction"
 
 
-async def test_a_write_through_an_outer_handle_warns_and_works(either):
+async def test_a_call_through_an_outer_handle_fails_unless_it_is_marked(either):
     db = either
-    table, items = db.table("t"), await done(db.collection("items"))
-    metrics = await done(db.time_series("m"))
-    writes = [
-        ("tx.put", lambda: db.put("a", "1")),
-        ("tx.add", lambda: db.add("a")),
-        ("tx.delete_prefix", lambda: db.delete_prefix("b")),
-        ("tx.table", lambda: table.put(1, 1)),
-        ("tx.table", lambda: table.put_if_absent(1, 1)),
-        ("tx.table", lambda: table.pop(1)),
-        ("tx.collection", lambda: items.insert({}, id="a")),
-        ("tx.collection", lambda: items.patch("a", {"n": 1})),
-        ("tx.queue", lambda: db.queue("q").send("job")),
-        ("it before the", lambda: db.queue("q").try_receive()),
-        ("it before or after", lambda: db.queue("q").retry_all()),
-        ("tx.time_series", lambda: metrics.record("cpu", 1)),
+    table, items = db.namespace("a/").table("t"), await done(db.collection("items"))
+    metrics, snapshot = await done(db.time_series("m")), await done(db.snapshot())
+    calls = [
+        lambda: db.put("a", "1"),
+        lambda: db.get("a"),
+        lambda: listed(db.prefix("")),
+        lambda: db.sql("SELECT 1"),
+        lambda: table.get(1),
+        lambda: table.pop(1),
+        lambda: items.insert({}, id="a"),
+        lambda: listed(items.find()),
+        lambda: db.queue("q").send("job"),
+        lambda: db.try_lock("l"),
+        lambda: metrics.record("cpu", 1),
+        lambda: db.transact(lambda tx: None),
     ]
 
     async def body(tx):
-        await done(table.get(1))
-        for fix, write in writes:
-            with pytest.warns(TransactionWarning, match=f"use {fix}") as warned:
-                await done(write())
-            assert len(warned) == 1 and "/tests/" in warned[0].filename
+        assert await done(snapshot.get("a")) is None
+        await done(tx.collection(await done(db.collection("items"))).put("a", {}))
+        for call in calls:
+            with pytest.raises(InvalidError, match=OUTSIDE):
+                await done(call())
+        with tx.outside():
+            await done(db.add("a"))
         raise LookupError
 
     with pytest.raises(LookupError):
         await transact(db, body)
-    assert await done(db.add("a")) == 3
+    assert await done(db.add("a")) == 2
 
 
-def test_a_message_block_within_a_transaction_warns(db):
+def test_a_message_block_within_a_transaction_fails(db):
     def body(tx, message):
         with message:
             tx.put("a", "1")
 
     db.queue("q").send("job")
-    with pytest.warns(TransactionWarning, match="ack inside"):
+    with pytest.raises(InvalidError, match=OUTSIDE):
         db.transact(body, db.queue("q").receive())
+
+
+def test_another_database_can_be_used_within_a_transaction(db):
+    with aspen_db.memory() as other:
+        db.transact(lambda tx: other.put("a", "1"))
+        with pytest.raises(InvalidError, match=OUTSIDE):
+            db.transact(lambda tx: other.transact(lambda inner: db.get("a")))
+
+
+def test_a_lock_outlasts_its_guard(db):
+    assert db.try_lock("nightly")
+    gc.collect()
+    with pytest.raises(TimeoutError):
+        db.lock("nightly", timeout=0.3)
+
+
+async def test_overlapping_calls_take_an_entry_and_a_unique_value_once():
+    async def body(tx):
+        inserts = [tx.collection(users).insert({"email": "a"}, id=id) for id in "ab"]
+        pops = [tx.table(jobs).pop(1, None) for _ in "ab"]
+        defaults = [tx.table(jobs).setdefault(2, value) for value in "xy"]
+        return await asyncio.gather(*inserts, *pops, *defaults, return_exceptions=True)
+
+    async with aio.memory() as db:
+        users = await db.collection("users", indexes=[aspen_db.Index("e", "email", unique=True)])
+        jobs = db.table("jobs")
+        await jobs.put(1, "work")
+        results = await db.transact(body)
+        assert {type(it) for it in results[:2]} == {str, aspen_db.DuplicateError}
+        assert set(results[2:4]) == {"work", None}
+        assert results[4] == results[5] == await jobs.get(2)
 
 
 async def test_concurrent_patches_in_one_transaction_all_apply():
@@ -64,13 +100,7 @@ async def test_concurrent_patches_in_one_transaction_all_apply():
         assert await items.get("a") == {"x": 1, "y": 1, "z": 1}
 
 
-def test_a_nested_transaction_warns(db):
-    inner = db.transactional(lambda tx: tx.put("a", "1"))
-    with pytest.warns(TransactionWarning, match="takes `tx`"):
-        db.transact(lambda tx: inner())
-
-
-async def test_other_tasks_write_without_a_warning():
+async def test_other_tasks_may_write():
     async def put_after(event):
         await event.wait()
         await db.add("writes")
@@ -109,12 +139,12 @@ async def test_a_write_without_await_fails_the_transaction():
 
 async def test_leaving_a_namespace_closes_nothing(db):
     with db.namespace("a/") as tenant:
-        tenant.put("k", "1")
-    assert db.get("k") == b"1"
+        tenant.put("a/k", "1")
+    assert db.get("a/k") == b"1"
     async with aio.memory() as db:
         async with db.namespace("a/") as tenant:
-            await tenant.put("k", "1")
-        assert await db.get("k") == b"1"
+            await tenant.put("a/k", "1")
+        assert await db.get("a/k") == b"1"
 
 
 async def test_a_tuple_prefix_of_string_keys_warns(either):
@@ -146,11 +176,11 @@ def test_a_duplicate_names_the_document_and_index(db):
         assert (error.id, error.index) == ("a", index)
 
 
-@pytest.mark.filterwarnings("ignore::aspen_db.TransactionWarning")
 def test_contention_and_slowness_are_told_apart(db):
     def body(tx, disturb):
         tx.get("a")
-        disturb()
+        with tx.outside():
+            disturb()
         tx.put("b", "")
 
     with pytest.raises(aspen_db.TransactionExpiredError, match="with_timeouts") as raised:

@@ -53,7 +53,7 @@ impl Election {
     /// Returns a stream of the values of the current leader and of each later one.
     pub fn observe(&self) -> Items<Bytes> {
         let values = self.election.observe().map_ok(|leader| leader.value.into_bytes());
-        Items::new(&self.db, values.err_into())
+        Items::latest(&self.db, values.err_into())
     }
 }
 

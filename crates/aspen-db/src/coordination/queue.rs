@@ -221,7 +221,7 @@ impl Queue {
     }
 
     fn message(&self, message: layer::Message) -> Message {
-        Message { message, _db: self.db.clone() }
+        Message { message, db: self.db.clone() }
     }
 }
 
@@ -231,7 +231,7 @@ impl Queue {
 pub struct Message {
     message: layer::Message,
     /// Keeps an embedded node running.
-    _db: Aspen,
+    db: Aspen,
 }
 
 impl Message {
@@ -261,22 +261,26 @@ impl Message {
     /// # Errors
     /// If the visibility timeout has passed and the message was delivered again.
     pub async fn ack(self) -> Result<()> {
+        self.db.refuse_in_transaction()?;
         Ok(self.message.ack().await?)
     }
 
     /// Makes the message available again, immediately or after the delay of
     /// [`Queue::with_backoff`]. This delivery counts as an attempt.
     pub async fn nack(self) -> Result<()> {
+        self.db.refuse_in_transaction()?;
         Ok(self.message.give_back().await?)
     }
 
     /// Like [`Message::nack`], with a delay in place of the backoff.
     pub async fn nack_after(self, delay: Duration) -> Result<()> {
+        self.db.refuse_in_transaction()?;
         Ok(self.message.give_back_after(delay).await?)
     }
 
     /// Keeps the message hidden for `visibility` from now.
     pub async fn extend(&self, visibility: Duration) -> Result<()> {
+        self.db.refuse_in_transaction()?;
         Ok(self.message.extend(visibility).await?)
     }
 }

@@ -36,6 +36,7 @@ async fn everything_works_inside_a_scope_until_it_is_revoked() -> Result<()> {
     assert!(admin.namespace("app/")?.try_lock("shared").await?.is_none());
     assert!(admin.try_lock("shared").await?.is_some());
 
+    let db = plain;
     let mut watch = db.watch("b/").await?;
     assert_eq!(db.watch("other\0").await.unwrap_err().kind(), ErrorKind::Denied);
     db.transact(async |tx| (0..8).try_for_each(|it| tx.put(format!("b/{it}"), "v"))).await?;

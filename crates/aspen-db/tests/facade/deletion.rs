@@ -15,11 +15,9 @@ async fn a_namespace_cannot_delete_the_layers_of_another() -> Result<()> {
     for prefix in ["t", "t2/", "t2/table/st", "t3/", "table/"] {
         let alone = own.delete_prefix(prefix).await;
         for refused in [alone, own.transact(async |tx| tx.delete_prefix(prefix)).await] {
-            assert!(refused.unwrap_err().to_string().contains("the prefix \"t1/\""), "{prefix}");
+            assert!(refused.unwrap_err().to_string().contains("namespace \"t1/\""), "{prefix}");
         }
     }
-    own.put("sessions/1", "").await?;
-    own.delete_prefix("sessions/").await?;
     assert_eq!(db.prefix("").all().await?, before);
     own.delete_prefix("t1/").await?;
     assert_eq!(db.prefix("").all().await?.len(), before.len() - 1);

@@ -14,6 +14,7 @@ mod feeds;
 mod jobs;
 mod keys;
 mod layers;
+mod scopes;
 mod sharing;
 mod snapshots;
 mod sql;

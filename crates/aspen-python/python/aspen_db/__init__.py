@@ -37,7 +37,6 @@ from aspen_db.errors import (
     OutcomeUnknownError,
     SqlWarning,
     TransactionExpiredError,
-    TransactionWarning,
     UnavailableError,
 )
 
@@ -91,7 +90,6 @@ __all__ = [
     "TransactionQueue",
     "TransactionTable",
     "TransactionTimeSeries",
-    "TransactionWarning",
     "UnavailableError",
     "Watch",
     "connect",

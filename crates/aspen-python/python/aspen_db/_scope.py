@@ -1,29 +1,30 @@
-"""Detection of writes that look like a part of a transaction, and are not."""
+"""Detection of calls that look like a part of a transaction, and are not."""
 
 from __future__ import annotations
 
 import functools
 import inspect
 import warnings
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Generator
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from types import CoroutineType
 from typing import Any, TypeVar, cast
 
-from aspen_db.errors import InvalidError, TransactionWarning
+from aspen_db.errors import InvalidError
 
 F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
-
-NESTED = "an undecorated function that takes `tx`"
-OUTSIDE = "it before or after the transaction"
-RECEIVE_FIRST = "it before the transaction, and tx.ack inside"
 
 _current: ContextVar[Attempt | None] = ContextVar("aspen_db.attempt", default=None)
 
 
 class Attempt:
     """A context manager around one run of a transaction's function."""
+
+    def __init__(self, database: int) -> None:
+        self.database = database
+        # A transaction of another database may enclose this one.
+        self.outer = _current.get()
 
     def __enter__(self) -> None:
         # A task that the function starts inherits the context, and may outlive the attempt.
@@ -64,10 +65,26 @@ def must_await(write: F) -> F:
     return cast(F, start)
 
 
-def warn_if_in_transaction(instead: str) -> None:
-    if (attempt := _current.get()) and attempt.is_running:
-        message = "this call is not part of the running transaction: it commits on its own, and "
-        warn(TransactionWarning(f"{message}again with every retry; use {instead}"))
+def refuse_in_transaction(database: int) -> None:
+    """Fail if a transaction of this database is running the caller. The native module calls it."""
+    attempt = _current.get()
+    while attempt:
+        if attempt.is_running and attempt.database == database:
+            raise InvalidError(
+                "this call is not part of the running transaction, and was not made; go through "
+                "`tx`, as in `tx.table(table)`, or make the call in a `with tx.outside():` block"
+            )
+        attempt = attempt.outer
+
+
+@contextmanager
+def outside() -> Generator[None]:
+    attempt = _current.get()
+    token = _current.set(attempt.outer if attempt else None)
+    try:
+        yield
+    finally:
+        _current.reset(token)
 
 
 def warn(warning: Warning) -> None:

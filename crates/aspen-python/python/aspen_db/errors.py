@@ -93,9 +93,5 @@ class InternalError(Error):
     may_have_applied = True
 
 
-class TransactionWarning(UserWarning):
-    """A transaction's function wrote through another handle than its `tx`."""
-
-
 class SqlWarning(UserWarning):
     """A query is valid, but its result is probably not what you meant."""

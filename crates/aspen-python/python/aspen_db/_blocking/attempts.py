@@ -6,19 +6,16 @@ from contextlib import closing
 
 from aspen_db import _native
 from aspen_db._blocking.calls import finished, wait
-from aspen_db._scope import NESTED, Attempt, warn_if_in_transaction
+from aspen_db._scope import Attempt
 from aspen_db._types import T
 
 
-def transact(
-    db: _native.Database, body: Callable[[_native.Transaction], T], instead: str = NESTED
-) -> T:
-    warn_if_in_transaction(instead)
+def transact(db: _native.Database, body: Callable[[_native.Transaction], T]) -> T:
     with closing(_native.Attempts(db)) as attempts:
         tx = wait(attempts.next(commit=False))
         while tx:
             try:
-                with Attempt():
+                with Attempt(attempts.database()):
                     result = finished(body(tx))
             except Exception:
                 # The exception may come from an outdated read, and then there is another attempt.

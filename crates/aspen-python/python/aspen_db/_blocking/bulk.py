@@ -7,7 +7,6 @@ from aspen_db import _native
 from aspen_db._base import add_note
 from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.calls import notify, wait
-from aspen_db._scope import OUTSIDE
 from aspen_db._types import Document, Progress
 from aspen_db.errors import OutcomeUnknownError
 
@@ -29,7 +28,7 @@ def run_bulk(
     progress = Progress(0, 0)
     while wait(run.next_step()):
         try:
-            transact(db, step, OUTSIDE)
+            transact(db, step)
         except Exception as error:
             if place := wait(run.failed(isinstance(error, OutcomeUnknownError))):
                 add_note(error, place)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
 from itertools import chain
 
 from aspen_db import _native
@@ -40,11 +39,6 @@ def finished(result: T) -> T:
 
 def notify(observe: Callable[[T], object], event: T) -> None:
     observe(event)
-
-
-def exclusive(tx: _native.Transaction, id: str) -> nullcontext[None]:
-    """Lock nothing, because a thread finishes one update before it starts the next."""
-    return nullcontext()
 
 
 # Only coroutines need these decorators.

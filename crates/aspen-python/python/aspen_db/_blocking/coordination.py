@@ -11,19 +11,19 @@ from aspen_db._base import cleanup_after, in_time
 from aspen_db._blocking.calls import acquiring, wait
 from aspen_db._blocking.streams import Watch
 from aspen_db._messages import DeadLetter, QueueCounts, encode_body, reason_text
-from aspen_db._scope import OUTSIDE, RECEIVE_FIRST, warn_if_in_transaction
 from aspen_db._types import Data, Duration, QueueStatus
 
 
 class Guard:
     """A held lock or a won election, and a context manager that releases it.
 
-    It is also released when it is garbage-collected or the database is closed, and about 10
-    seconds after its process has died or was cut off.
+    It is held until it is released or the database is closed, even if no variable refers to it. It
+    is also released about 10 seconds after its process has died or was cut off.
     """
 
     def __init__(self, native: _native.Guard) -> None:
         self._handle = native
+        native.deliver()
 
     @property
     def token(self) -> int:
@@ -102,7 +102,6 @@ class Message:
 
     def ack(self) -> None:
         """Remove the message. Raises ConflictError if it has been delivered again."""
-        warn_if_in_transaction("tx.ack")
         wait(self._handle.settle(ack=True, required=True))
 
     def nack(
@@ -112,7 +111,6 @@ class Message:
 
         This delivery counts as an attempt. A dead letter keeps the `reason` of its last one.
         """
-        warn_if_in_transaction(OUTSIDE)
         if delay is None:
             wait(self._handle.settle(ack=False, required=True, reason=reason_text(reason)))
         else:
@@ -123,7 +121,6 @@ class Message:
         wait(self._handle.extend(visibility))
 
     def __enter__(self) -> Message:
-        warn_if_in_transaction(RECEIVE_FIRST)
         return self
 
     def __exit__(self, error_type: object, error: object = None, *_: object) -> None:
@@ -144,12 +141,10 @@ class Queue:
         Strings and bytes are sent as they are, and other values as JSON. Returns a reference
         for `cancel`.
         """
-        warn_if_in_transaction("tx.queue(queue).send")
         return wait(self._handle.send(encode_body(body), delay))
 
     def cancel(self, message: str | int) -> bool:
         """Remove a waiting message, by its id or the result of `send`. Return whether it waited."""
-        warn_if_in_transaction("tx.cancel")
         return wait(self._handle.cancel(str(message)))
 
     @acquiring
@@ -158,12 +153,10 @@ class Queue:
 
         Interrupting or cancelling the call may use up one delivery of a message.
         """
-        warn_if_in_transaction(RECEIVE_FIRST)
         return Message(in_time(wait(self._handle.receive(timeout)), "a message"))
 
     def try_receive(self) -> Message | None:
         """Return the oldest available message, or None."""
-        warn_if_in_transaction(RECEIVE_FIRST)
         message = wait(self._handle.receive(0))
         return Message(message) if message else None
 
@@ -182,30 +175,24 @@ class Queue:
 
     def retry(self, id: int) -> bool:
         """Put a dead letter back with fresh attempts. Return False if none has this id."""
-        warn_if_in_transaction(OUTSIDE)
         return wait(self._handle.retry(id))
 
     def retry_all(self) -> int:
         """Put all dead letters back, and return their number."""
-        warn_if_in_transaction(OUTSIDE)
         return wait(self._handle.retry_all())
 
     def discard(self, id: int) -> bool:
         """Delete a dead letter. Return False if none has this id."""
-        warn_if_in_transaction(OUTSIDE)
         return wait(self._handle.discard(id))
 
     def discard_all(self) -> int:
         """Delete all dead letters, and return their number."""
-        warn_if_in_transaction(OUTSIDE)
         return wait(self._handle.discard_all())
 
     def purge(self) -> int:
         """Delete the waiting and delayed messages, and return their number."""
-        warn_if_in_transaction(OUTSIDE)
         return wait(self._handle.purge())
 
     def destroy(self) -> int:
         """Delete the queue with all its messages, and return their number."""
-        warn_if_in_transaction(OUTSIDE)
         return wait(self._handle.destroy())

@@ -24,7 +24,6 @@ from aspen_db._codec import DocumentCodec
 from aspen_db._expiry import expiry, new_expiry
 from aspen_db._process import open_directory
 from aspen_db._query import Index
-from aspen_db._scope import warn_if_in_transaction
 from aspen_db._sql import PageReader, Params, arguments
 from aspen_db._types import Data, Document, Duration, Path, Rights, Rows, T, several
 
@@ -113,7 +112,6 @@ class Database:
         `ttl` is at least one second, and also counts while the store is stopped. `expires_at` is
         the time at which the key expires. `keep_ttl` leaves the key's expiry as it is.
         """
-        warn_if_in_transaction("tx.put")
         wait(self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl)))
 
     def put_if_absent(
@@ -125,7 +123,6 @@ class Database:
         expires_at: datetime | None = None,
     ) -> bool:
         """Set a key only if it does not exist. Return whether it was set."""
-        warn_if_in_transaction("tx.get and tx.put")
         return wait(self._handle.put_if_absent(key, value, expiry(ttl, expires_at)))
 
     def ttl(self, key: Data) -> float | None:
@@ -136,17 +133,14 @@ class Database:
         self, key: Data, ttl: Duration | None = None, *, expires_at: datetime | None = None
     ) -> bool:
         """Give a key a new expiry. Return whether it exists."""
-        warn_if_in_transaction("tx.put")
         return wait(self._handle.expire(key, new_expiry(ttl, expires_at)))
 
     def persist(self, key: Data) -> bool:
         """Remove a key's expiry. Return whether it exists."""
-        warn_if_in_transaction("tx.put")
         return wait(self._handle.expire(key, None))
 
     def compare_and_swap(self, key: Data, expected: Data, value: Data) -> bool:
         """Set a key only if its value is `expected`. Return whether it was set."""
-        warn_if_in_transaction("tx.get and tx.put")
         return wait(self._handle.compare_and_swap(key, expected, value))
 
     def add(self, key: Data, delta: int = 1) -> int:
@@ -155,12 +149,10 @@ class Database:
         Decimal text stays text. A missing key counts as 0 and gets 64 little-endian bits.
         `get_number` reads both forms.
         """
-        warn_if_in_transaction("tx.add")
         return wait(self._handle.add(key, delta))
 
     def delete(self, key: Data) -> bool:
         """Delete a key. Return whether it existed."""
-        warn_if_in_transaction("tx.delete")
         return wait(self._handle.delete(key))
 
     def delete_prefix(self, prefix: Data) -> None:
@@ -169,7 +161,6 @@ class Database:
         Tables and other layers stay, unless the prefix is this handle's namespace. A prefix is
         refused if it is empty, names a layer's keys, or covers another namespace's layers.
         """
-        warn_if_in_transaction("tx.delete_prefix")
         wait(self._handle.delete_prefix(prefix))
 
     def range(
@@ -351,7 +342,6 @@ class Database:
 
     def drop_collection(self, name: str) -> bool:
         """Drop a collection, and return whether it existed. If interrupted, call it again."""
-        warn_if_in_transaction("it before or after the transaction")
         return wait(self._handle.drop_collection(name))
 
     def time_series(self, name: str) -> TimeSeries:

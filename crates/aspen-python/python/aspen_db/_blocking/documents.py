@@ -9,11 +9,10 @@ from typing import TYPE_CHECKING, Any, Generic
 from aspen_db import _native
 from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.bulk import run_bulk
-from aspen_db._blocking.calls import acquiring, exclusive, mapped, must_await, scan, wait
+from aspen_db._blocking.calls import acquiring, mapped, must_await, scan, wait
 from aspen_db._blocking.streams import Feed
 from aspen_db._codec import DocumentCodec, decode_cursor, id_text
 from aspen_db._query import Index, Where
-from aspen_db._scope import warn_if_in_transaction
 from aspen_db._types import D, Document, Id, Page, Progress, several
 from aspen_db.errors import InvalidError
 
@@ -88,38 +87,28 @@ class _Documents(_DocumentReads[D]):
 
         Raises DuplicateError if the id or a unique value is taken.
         """
-        self._before("insert")
         [inserted] = wait(self._handle.insert_many([self._encode(document, id)]))
         return inserted
 
     def insert_many(self, documents: Iterable[D | Mapping[str, Any]]) -> list[str]:
         """Insert all documents or none, within the limits of one transaction. Return their ids."""
-        self._before("insert_many")
         batch = [self._encode(document, None) for document in documents]
         return wait(self._handle.insert_many(batch))
 
     def put(self, id: Id, document: D | Mapping[str, Any]) -> None:
         """Insert or replace a document."""
-        self._before("put")
         wait(self._handle.put(id_text(id), self._encode(document, id)[1]))
 
     def delete(self, id: Id) -> bool:
         """Delete a document. Return whether it existed."""
-        self._before("delete")
         return wait(self._handle.delete(id_text(id)))
 
     def _encode(self, document: object, id: Id | None) -> tuple[str, Any]:
         return self._codec.encode(document, id, self._handle.generate_id)
 
-    def _before(self, write: str) -> None:
-        if isinstance(self, Collection):
-            warn_if_in_transaction(f"tx.collection(collection).{write}")
-
 
 class TransactionCollection(_Documents[D]):
     """A collection within a transaction; see `Transaction.collection`."""
-
-    _tx: _native.Transaction
 
     # Type checkers would lose `D` in these assignments.
     if not TYPE_CHECKING:
@@ -139,13 +128,12 @@ class TransactionCollection(_Documents[D]):
         return self._revise(id, lambda stored: self._codec.patched(stored, patch))
 
     def _revise(self, id: Id, revise: Callable[[Document], Document]) -> D | None:
-        with exclusive(self._tx, id_text(id)):
-            [stored] = wait(self._handle.get_many([id_text(id)]))
-            if stored is None:
-                return None
-            revised = revise(stored)
-            wait(self._handle.put(id_text(id), revised))
-        return self._codec.decode(revised)
+        while found := wait(self._handle.get_to_replace(id_text(id))):
+            revised = revise(found[0])
+            # This fails only if an overlapping call has changed the document.
+            if wait(self._handle.replace_unchanged(found[1], revised)):
+                return self._codec.decode(revised)
+        return None
 
 
 class Collection(_Documents[D]):
@@ -194,16 +182,14 @@ class Collection(_Documents[D]):
 
         `change` runs again after a conflict. With a model, it may return a changed copy instead.
         """
-        instead = "tx.collection(collection).update"
-        return transact(self._db, lambda tx: self._within(tx).update(id, change), instead)
+        return transact(self._db, lambda tx: self._within(tx).update(id, change))
 
     def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
         """Change some fields of a document. Return the result, or None if it does not exist.
 
         A dict is a JSON Merge Patch, in which None removes a field. A list is a JSON Patch.
         """
-        instead = "tx.collection(collection).patch"
-        return transact(self._db, lambda tx: self._within(tx).patch(id, patch), instead)
+        return transact(self._db, lambda tx: self._within(tx).patch(id, patch))
 
     def update_where(
         self,
@@ -264,9 +250,7 @@ class Collection(_Documents[D]):
         wait(self._handle.drop_index(name))
 
     def _within(self, tx: _native.Transaction) -> TransactionCollection[D]:
-        view = TransactionCollection(self._handle.within(tx), self._codec)
-        view._tx = tx
-        return view
+        return TransactionCollection(self._handle.within(tx), self._codec)
 
 
 def open_collection(

@@ -15,7 +15,6 @@ from aspen_db._blocking.mapping import ReadMapping, TableMapping, TransactionMap
 from aspen_db._blocking.streams import Feed
 from aspen_db._codec import TableCodec, warn_of_string_keys
 from aspen_db._expiry import expiry, new_expiry
-from aspen_db._scope import warn_if_in_transaction
 from aspen_db._types import MISSING, Cursor, Duration, K, T, V, several
 
 
@@ -149,8 +148,7 @@ class TransactionTable(_TableReads[K, V], TransactionMapping[K, V]):
     @must_await
     def pop(self, key: K, default: Any = MISSING) -> Any:
         """Delete a key and return its value. Without a `default`, a missing key is a KeyError."""
-        if found := wait(self._handle.get(key)):
-            self.delete(key)
+        if found := wait(self._handle.take(key)):
             return self._codec.decode(found[0])
         if default is MISSING:
             raise KeyError(key)
@@ -159,17 +157,17 @@ class TransactionTable(_TableReads[K, V], TransactionMapping[K, V]):
     @must_await
     def setdefault(self, key: K, default: Any = None) -> V:
         """Return the value of a key, after setting it to `default` if it does not exist."""
-        if found := wait(self._handle.get(key)):
-            return self._codec.decode(found[0])
-        self.put(key, default)
-        return cast(V, default)
+        while not (found := wait(self._handle.get(key))):
+            if wait(self._handle.put_if_absent(key, self._codec.encode(default))):
+                return cast(V, default)
+        return self._codec.decode(found[0])
 
     @must_await
     def popitem(self) -> tuple[K, V]:
         """Delete and return the last entry, or raise KeyError."""
-        for key, value in self.range(reverse=True, limit=1):
-            self.delete(key)
-            return key, value
+        while last := [key for key, _ in self.range(reverse=True, limit=1)]:
+            if found := wait(self._handle.take(last[0])):
+                return last[0], self._codec.decode(found[0])
         raise KeyError("the table is empty")
 
     def __setitem__(self, key: K, value: V) -> None:
@@ -201,14 +199,12 @@ class Table(_TableReads[K, V], TableMapping[K, V]):
         keep_ttl: bool = False,
     ) -> None:
         """Set the value of a key; see `Database.put`."""
-        warn_if_in_transaction("tx.table(table).put")
         wait(self._handle.put(key, self._codec.encode(value), expiry(ttl, expires_at, keep_ttl)))
 
     def put_if_absent(
         self, key: K, value: V, *, ttl: Duration | None = None, expires_at: datetime | None = None
     ) -> bool:
         """Set a key only if it does not exist. Return whether it was set."""
-        warn_if_in_transaction("tx.table(table).setdefault")
         return wait(
             self._handle.put_if_absent(key, self._codec.encode(value), expiry(ttl, expires_at))
         )
@@ -221,12 +217,10 @@ class Table(_TableReads[K, V], TableMapping[K, V]):
         self, key: K, ttl: Duration | None = None, *, expires_at: datetime | None = None
     ) -> bool:
         """Give a key a new expiry. Return whether it exists."""
-        warn_if_in_transaction("tx.table(table).put")
         return wait(self._handle.expire(key, new_expiry(ttl, expires_at)))
 
     def persist(self, key: K) -> bool:
         """Remove a key's expiry. Return whether it exists."""
-        warn_if_in_transaction("tx.table(table).put")
         return wait(self._handle.expire(key, None))
 
     def add(self, key: K, delta: int = 1) -> int:
@@ -234,17 +228,14 @@ class Table(_TableReads[K, V], TableMapping[K, V]):
 
         A missing entry counts as 0, and an existing one keeps its TTL.
         """
-        warn_if_in_transaction("tx.table(table).add")
         return wait(self._handle.add(key, delta))
 
     def delete(self, key: K) -> bool:
         """Delete a key. Return whether it existed."""
-        warn_if_in_transaction("tx.table(table).delete")
         return wait(self._handle.delete(key))
 
     def clear(self) -> None:
         """Delete all entries: atomically up to 100,000 in each shard, and otherwise in batches."""
-        warn_if_in_transaction("tx.table(table).clear")
         wait(self._handle.clear())
 
     def update(self, other: Any = (), /, **values: V) -> None:
@@ -254,25 +245,19 @@ class Table(_TableReads[K, V], TableMapping[K, V]):
         def write(tx: _native.Transaction) -> None:
             self._within(tx).update(entries)
 
-        transact(self._db, write, "tx.table(table).update")
+        transact(self._db, write)
 
     def pop(self, key: K, default: Any = MISSING) -> Any:
         """Delete a key and return its value. Without a `default`, a missing key is a KeyError."""
-        return transact(
-            self._db, lambda tx: self._within(tx).pop(key, default), "tx.table(table).pop"
-        )
+        return transact(self._db, lambda tx: self._within(tx).pop(key, default))
 
     def setdefault(self, key: K, default: Any = None) -> V:
         """Return the value of a key, after setting it to `default` if it does not exist."""
-        return transact(
-            self._db,
-            lambda tx: self._within(tx).setdefault(key, default),
-            "tx.table(table).setdefault",
-        )
+        return transact(self._db, lambda tx: self._within(tx).setdefault(key, default))
 
     def popitem(self) -> tuple[K, V]:
         """Delete and return the last entry, or raise KeyError."""
-        return transact(self._db, lambda tx: self._within(tx).popitem(), "tx.table(table).popitem")
+        return transact(self._db, lambda tx: self._within(tx).popitem())
 
     @acquiring
     def watch(

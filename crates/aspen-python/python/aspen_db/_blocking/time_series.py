@@ -18,7 +18,6 @@ from aspen_db._samples import (
     encode_samples,
     encode_times,
 )
-from aspen_db._scope import warn_if_in_transaction
 from aspen_db._types import Duration
 
 
@@ -39,7 +38,6 @@ class TimeSeries:
 
     def record_all(self, samples: Iterable[Sample]) -> None:
         """Record many values at once. After an error, some of them may be stored."""
-        warn_if_in_transaction("tx.time_series(collection).record")
         wait(self._handle.record_all(encode_samples(samples)))
 
     def points(

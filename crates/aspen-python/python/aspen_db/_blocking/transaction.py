@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from contextlib import AbstractContextManager
 from datetime import datetime
 
 from aspen_db import _native
@@ -15,13 +16,15 @@ from aspen_db._blocking.table import Table, TransactionTable
 from aspen_db._blocking.time_series import TimeSeries, TransactionTimeSeries
 from aspen_db._expiry import expiry
 from aspen_db._messages import TransactionQueue, native_message
+from aspen_db._scope import outside
 from aspen_db._types import D, Data, Duration, K, V
 
 
 class Transaction(KeyReads):
     """One attempt of a transaction; see `Database.transact`.
 
-    Reads see the transaction's own writes. Writes are buffered until the commit.
+    Reads see the transaction's own writes. Writes are buffered until the commit. Calls that
+    overlap behave as if they ran in some order, and a loop does not see its own writes.
 
     The attempt whose result or exception reaches the caller has read one consistent state. On
     several shards, an earlier attempt can see each shard at a different time before it is retried.
@@ -57,6 +60,14 @@ class Transaction(KeyReads):
     def add(self, key: Data, delta: int = 1) -> int:
         """Add to the integer in a key, and return the sum; see `Database.add`."""
         return wait(self._handle.add(key, delta))
+
+    def outside(self) -> AbstractContextManager[None]:
+        """Allow calls through other handles within a `with` block, which otherwise fail.
+
+        They are not part of the transaction: their reads are not checked at its commit, and their
+        writes happen in every attempt, even one that fails.
+        """
+        return outside()
 
     def table(self, table: Table[K, V]) -> TransactionTable[K, V]:
         """Return a view of a table whose reads and writes are part of this transaction."""

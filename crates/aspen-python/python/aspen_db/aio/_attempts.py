@@ -4,20 +4,17 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 
 from aspen_db import _native
-from aspen_db._scope import NESTED, Attempt, warn_if_in_transaction
+from aspen_db._scope import Attempt
 from aspen_db._types import T
 from aspen_db.aio._calls import finished, wait
 
 
-async def transact(
-    db: _native.Database, body: Callable[[_native.Transaction], Awaitable[T]], instead: str = NESTED
-) -> T:
-    warn_if_in_transaction(instead)
+async def transact(db: _native.Database, body: Callable[[_native.Transaction], Awaitable[T]]) -> T:
     with closing(_native.Attempts(db)) as attempts:
         tx = await wait(attempts.next(commit=False))
         while tx:
             try:
-                with Attempt():
+                with Attempt(attempts.database()):
                     result = await finished(body(tx))
             except Exception:
                 # The exception may come from an outdated read, and then there is another attempt.

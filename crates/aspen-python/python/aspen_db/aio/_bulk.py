@@ -4,7 +4,6 @@ from collections.abc import Callable
 
 from aspen_db import _native
 from aspen_db._base import add_note
-from aspen_db._scope import OUTSIDE
 from aspen_db._types import Document, Progress
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import notify, wait
@@ -28,7 +27,7 @@ async def run_bulk(
     progress = Progress(0, 0)
     while await wait(run.next_step()):
         try:
-            await transact(db, step, OUTSIDE)
+            await transact(db, step)
         except Exception as error:
             if place := await wait(run.failed(isinstance(error, OutcomeUnknownError))):
                 add_note(error, place)

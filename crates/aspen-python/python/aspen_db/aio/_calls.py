@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager
 from typing import Any, ParamSpec, TypeVar
-from weakref import WeakKeyDictionary, WeakValueDictionary
+from weakref import WeakKeyDictionary
 
 from aspen_db import _native
 from aspen_db._scope import must_await as must_await
@@ -98,15 +98,6 @@ def finished(result: Awaitable[T]) -> Awaitable[T]:
 async def notify(observe: Callable[[T], object], event: T) -> None:
     if inspect.isawaitable(result := observe(event)):
         await result
-
-
-_updating: WeakValueDictionary[tuple[_native.Transaction, str], asyncio.Lock]
-_updating = WeakValueDictionary()
-
-
-def exclusive(tx: _native.Transaction, id: str) -> asyncio.Lock:
-    """Keep a transaction's concurrent updates of one document from overwriting each other."""
-    return _updating.setdefault((tx, id), asyncio.Lock())
 
 
 class Acquiring(Coroutine[Any, Any, R]):

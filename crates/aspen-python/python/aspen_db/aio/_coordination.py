@@ -8,7 +8,6 @@ from typing import Any
 from aspen_db import _native
 from aspen_db._base import cleanup_after, in_time
 from aspen_db._messages import DeadLetter, QueueCounts, encode_body, reason_text
-from aspen_db._scope import OUTSIDE, RECEIVE_FIRST, warn_if_in_transaction
 from aspen_db._types import Data, Duration, QueueStatus
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._streams import Watch
@@ -17,12 +16,13 @@ from aspen_db.aio._streams import Watch
 class Guard:
     """A held lock or a won election, and a context manager that releases it.
 
-    It is also released when it is garbage-collected or the database is closed, and about 10
-    seconds after its process has died or was cut off.
+    It is held until it is released or the database is closed, even if no variable refers to it. It
+    is also released about 10 seconds after its process has died or was cut off.
     """
 
     def __init__(self, native: _native.Guard) -> None:
         self._handle = native
+        native.deliver()
 
     @property
     def token(self) -> int:
@@ -101,7 +101,6 @@ class Message:
 
     async def ack(self) -> None:
         """Remove the message. Raises ConflictError if it has been delivered again."""
-        warn_if_in_transaction("tx.ack")
         await wait(self._handle.settle(ack=True, required=True))
 
     async def nack(
@@ -111,7 +110,6 @@ class Message:
 
         This delivery counts as an attempt. A dead letter keeps the `reason` of its last one.
         """
-        warn_if_in_transaction(OUTSIDE)
         if delay is None:
             await wait(self._handle.settle(ack=False, required=True, reason=reason_text(reason)))
         else:
@@ -122,7 +120,6 @@ class Message:
         await wait(self._handle.extend(visibility))
 
     async def __aenter__(self) -> Message:
-        warn_if_in_transaction(RECEIVE_FIRST)
         return self
 
     async def __aexit__(self, error_type: object, error: object = None, *_: object) -> None:
@@ -143,12 +140,10 @@ class Queue:
         Strings and bytes are sent as they are, and other values as JSON. Returns a reference
         for `cancel`.
         """
-        warn_if_in_transaction("tx.queue(queue).send")
         return await wait(self._handle.send(encode_body(body), delay))
 
     async def cancel(self, message: str | int) -> bool:
         """Remove a waiting message, by its id or the result of `send`. Return whether it waited."""
-        warn_if_in_transaction("tx.cancel")
         return await wait(self._handle.cancel(str(message)))
 
     @acquiring
@@ -157,12 +152,10 @@ class Queue:
 
         Interrupting or cancelling the call may use up one delivery of a message.
         """
-        warn_if_in_transaction(RECEIVE_FIRST)
         return Message(in_time(await wait(self._handle.receive(timeout)), "a message"))
 
     async def try_receive(self) -> Message | None:
         """Return the oldest available message, or None."""
-        warn_if_in_transaction(RECEIVE_FIRST)
         message = await wait(self._handle.receive(0))
         return Message(message) if message else None
 
@@ -181,30 +174,24 @@ class Queue:
 
     async def retry(self, id: int) -> bool:
         """Put a dead letter back with fresh attempts. Return False if none has this id."""
-        warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.retry(id))
 
     async def retry_all(self) -> int:
         """Put all dead letters back, and return their number."""
-        warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.retry_all())
 
     async def discard(self, id: int) -> bool:
         """Delete a dead letter. Return False if none has this id."""
-        warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.discard(id))
 
     async def discard_all(self) -> int:
         """Delete all dead letters, and return their number."""
-        warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.discard_all())
 
     async def purge(self) -> int:
         """Delete the waiting and delayed messages, and return their number."""
-        warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.purge())
 
     async def destroy(self) -> int:
         """Delete the queue with all its messages, and return their number."""
-        warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.destroy())

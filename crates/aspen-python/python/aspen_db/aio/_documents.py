@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING, Any, Generic
 from aspen_db import _native
 from aspen_db._codec import DocumentCodec, decode_cursor, id_text
 from aspen_db._query import Index, Where
-from aspen_db._scope import warn_if_in_transaction
 from aspen_db._types import D, Document, Id, Page, Progress, several
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._bulk import run_bulk
-from aspen_db.aio._calls import acquiring, exclusive, mapped, must_await, scan, wait
+from aspen_db.aio._calls import acquiring, mapped, must_await, scan, wait
 from aspen_db.aio._streams import Feed
 from aspen_db.errors import InvalidError
 
@@ -87,38 +86,28 @@ class _Documents(_DocumentReads[D]):
 
         Raises DuplicateError if the id or a unique value is taken.
         """
-        self._before("insert")
         [inserted] = await wait(self._handle.insert_many([self._encode(document, id)]))
         return inserted
 
     async def insert_many(self, documents: Iterable[D | Mapping[str, Any]]) -> list[str]:
         """Insert all documents or none, within the limits of one transaction. Return their ids."""
-        self._before("insert_many")
         batch = [self._encode(document, None) for document in documents]
         return await wait(self._handle.insert_many(batch))
 
     async def put(self, id: Id, document: D | Mapping[str, Any]) -> None:
         """Insert or replace a document."""
-        self._before("put")
         await wait(self._handle.put(id_text(id), self._encode(document, id)[1]))
 
     async def delete(self, id: Id) -> bool:
         """Delete a document. Return whether it existed."""
-        self._before("delete")
         return await wait(self._handle.delete(id_text(id)))
 
     def _encode(self, document: object, id: Id | None) -> tuple[str, Any]:
         return self._codec.encode(document, id, self._handle.generate_id)
 
-    def _before(self, write: str) -> None:
-        if isinstance(self, Collection):
-            warn_if_in_transaction(f"tx.collection(collection).{write}")
-
 
 class TransactionCollection(_Documents[D]):
     """A collection within a transaction; see `Transaction.collection`."""
-
-    _tx: _native.Transaction
 
     # Type checkers would lose `D` in these assignments.
     if not TYPE_CHECKING:
@@ -138,13 +127,12 @@ class TransactionCollection(_Documents[D]):
         return await self._revise(id, lambda stored: self._codec.patched(stored, patch))
 
     async def _revise(self, id: Id, revise: Callable[[Document], Document]) -> D | None:
-        async with exclusive(self._tx, id_text(id)):
-            [stored] = await wait(self._handle.get_many([id_text(id)]))
-            if stored is None:
-                return None
-            revised = revise(stored)
-            await wait(self._handle.put(id_text(id), revised))
-        return self._codec.decode(revised)
+        while found := await wait(self._handle.get_to_replace(id_text(id))):
+            revised = revise(found[0])
+            # This fails only if an overlapping call has changed the document.
+            if await wait(self._handle.replace_unchanged(found[1], revised)):
+                return self._codec.decode(revised)
+        return None
 
 
 class Collection(_Documents[D]):
@@ -193,16 +181,14 @@ class Collection(_Documents[D]):
 
         `change` runs again after a conflict. With a model, it may return a changed copy instead.
         """
-        instead = "tx.collection(collection).update"
-        return await transact(self._db, lambda tx: self._within(tx).update(id, change), instead)
+        return await transact(self._db, lambda tx: self._within(tx).update(id, change))
 
     async def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
         """Change some fields of a document. Return the result, or None if it does not exist.
 
         A dict is a JSON Merge Patch, in which None removes a field. A list is a JSON Patch.
         """
-        instead = "tx.collection(collection).patch"
-        return await transact(self._db, lambda tx: self._within(tx).patch(id, patch), instead)
+        return await transact(self._db, lambda tx: self._within(tx).patch(id, patch))
 
     async def update_where(
         self,
@@ -265,9 +251,7 @@ class Collection(_Documents[D]):
         await wait(self._handle.drop_index(name))
 
     def _within(self, tx: _native.Transaction) -> TransactionCollection[D]:
-        view = TransactionCollection(self._handle.within(tx), self._codec)
-        view._tx = tx
-        return view
+        return TransactionCollection(self._handle.within(tx), self._codec)
 
 
 async def open_collection(

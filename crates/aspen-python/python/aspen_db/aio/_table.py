@@ -10,7 +10,6 @@ from aspen_db import _native
 from aspen_db._base import entries_of
 from aspen_db._codec import TableCodec, warn_of_string_keys
 from aspen_db._expiry import expiry, new_expiry
-from aspen_db._scope import warn_if_in_transaction
 from aspen_db._types import MISSING, Cursor, Duration, K, T, V, several
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import acquiring, mapped, must_await, scan, wait
@@ -148,8 +147,7 @@ class TransactionTable(_TableReads[K, V], TransactionMapping[K, V]):
     @must_await
     async def pop(self, key: K, default: Any = MISSING) -> Any:
         """Delete a key and return its value. Without a `default`, a missing key is a KeyError."""
-        if found := await wait(self._handle.get(key)):
-            self.delete(key)
+        if found := await wait(self._handle.take(key)):
             return self._codec.decode(found[0])
         if default is MISSING:
             raise KeyError(key)
@@ -158,17 +156,17 @@ class TransactionTable(_TableReads[K, V], TransactionMapping[K, V]):
     @must_await
     async def setdefault(self, key: K, default: Any = None) -> V:
         """Return the value of a key, after setting it to `default` if it does not exist."""
-        if found := await wait(self._handle.get(key)):
-            return self._codec.decode(found[0])
-        self.put(key, default)
-        return cast(V, default)
+        while not (found := await wait(self._handle.get(key))):
+            if await wait(self._handle.put_if_absent(key, self._codec.encode(default))):
+                return cast(V, default)
+        return self._codec.decode(found[0])
 
     @must_await
     async def popitem(self) -> tuple[K, V]:
         """Delete and return the last entry, or raise KeyError."""
-        async for key, value in self.range(reverse=True, limit=1):
-            self.delete(key)
-            return key, value
+        while last := [key async for key, _ in self.range(reverse=True, limit=1)]:
+            if found := await wait(self._handle.take(last[0])):
+                return last[0], self._codec.decode(found[0])
         raise KeyError("the table is empty")
 
     def __setitem__(self, key: K, value: V) -> None:
@@ -200,7 +198,6 @@ class Table(_TableReads[K, V], TableMapping[K, V]):
         keep_ttl: bool = False,
     ) -> None:
         """Set the value of a key; see `Database.put`."""
-        warn_if_in_transaction("tx.table(table).put")
         await wait(
             self._handle.put(key, self._codec.encode(value), expiry(ttl, expires_at, keep_ttl))
         )
@@ -209,7 +206,6 @@ class Table(_TableReads[K, V], TableMapping[K, V]):
         self, key: K, value: V, *, ttl: Duration | None = None, expires_at: datetime | None = None
     ) -> bool:
         """Set a key only if it does not exist. Return whether it was set."""
-        warn_if_in_transaction("tx.table(table).setdefault")
         return await wait(
             self._handle.put_if_absent(key, self._codec.encode(value), expiry(ttl, expires_at))
         )
@@ -222,12 +218,10 @@ class Table(_TableReads[K, V], TableMapping[K, V]):
         self, key: K, ttl: Duration | None = None, *, expires_at: datetime | None = None
     ) -> bool:
         """Give a key a new expiry. Return whether it exists."""
-        warn_if_in_transaction("tx.table(table).put")
         return await wait(self._handle.expire(key, new_expiry(ttl, expires_at)))
 
     async def persist(self, key: K) -> bool:
         """Remove a key's expiry. Return whether it exists."""
-        warn_if_in_transaction("tx.table(table).put")
         return await wait(self._handle.expire(key, None))
 
     async def add(self, key: K, delta: int = 1) -> int:
@@ -235,17 +229,14 @@ class Table(_TableReads[K, V], TableMapping[K, V]):
 
         A missing entry counts as 0, and an existing one keeps its TTL.
         """
-        warn_if_in_transaction("tx.table(table).add")
         return await wait(self._handle.add(key, delta))
 
     async def delete(self, key: K) -> bool:
         """Delete a key. Return whether it existed."""
-        warn_if_in_transaction("tx.table(table).delete")
         return await wait(self._handle.delete(key))
 
     async def clear(self) -> None:
         """Delete all entries: atomically up to 100,000 in each shard, and otherwise in batches."""
-        warn_if_in_transaction("tx.table(table).clear")
         await wait(self._handle.clear())
 
     async def update(self, other: Any = (), /, **values: V) -> None:
@@ -255,27 +246,19 @@ class Table(_TableReads[K, V], TableMapping[K, V]):
         async def write(tx: _native.Transaction) -> None:
             self._within(tx).update(entries)
 
-        await transact(self._db, write, "tx.table(table).update")
+        await transact(self._db, write)
 
     async def pop(self, key: K, default: Any = MISSING) -> Any:
         """Delete a key and return its value. Without a `default`, a missing key is a KeyError."""
-        return await transact(
-            self._db, lambda tx: self._within(tx).pop(key, default), "tx.table(table).pop"
-        )
+        return await transact(self._db, lambda tx: self._within(tx).pop(key, default))
 
     async def setdefault(self, key: K, default: Any = None) -> V:
         """Return the value of a key, after setting it to `default` if it does not exist."""
-        return await transact(
-            self._db,
-            lambda tx: self._within(tx).setdefault(key, default),
-            "tx.table(table).setdefault",
-        )
+        return await transact(self._db, lambda tx: self._within(tx).setdefault(key, default))
 
     async def popitem(self) -> tuple[K, V]:
         """Delete and return the last entry, or raise KeyError."""
-        return await transact(
-            self._db, lambda tx: self._within(tx).popitem(), "tx.table(table).popitem"
-        )
+        return await transact(self._db, lambda tx: self._within(tx).popitem())
 
     @acquiring
     async def watch(

@@ -16,7 +16,6 @@ from aspen_db._samples import (
     encode_samples,
     encode_times,
 )
-from aspen_db._scope import warn_if_in_transaction
 from aspen_db._types import Duration
 from aspen_db.aio._calls import must_await, wait
 
@@ -38,7 +37,6 @@ class TimeSeries:
 
     async def record_all(self, samples: Iterable[Sample]) -> None:
         """Record many values at once. After an error, some of them may be stored."""
-        warn_if_in_transaction("tx.time_series(collection).record")
         await wait(self._handle.record_all(encode_samples(samples)))
 
     async def points(

@@ -1,0 +1,69 @@
+//! What a transaction's closure and a namespace's handle can reach.
+
+use aspen_db::raw::layers::time_series::TimeSeriesLayer;
+use aspen_db::{Aspen, Error, Result};
+
+fn assert_refused<T: std::fmt::Debug>(result: Result<T>, cause: &str) {
+    let message = result.unwrap_err().to_string();
+    assert!(message.contains(cause), "{message}");
+}
+
+#[tokio::test]
+async fn a_closure_reaches_its_database_only_through_its_transaction() -> Result<()> {
+    let (db, other) = (Aspen::memory().await?, Aspen::memory().await?);
+    let (stock, snapshot) = (db.namespace("a/")?.table::<u8, u8>("stock"), db.snapshot().await?);
+    let aborted = db.transact(async |tx| {
+        let cause = "not part of the running transaction";
+        assert_refused(stock.get(1).await, cause);
+        assert_refused(stock.put(1, &1).await, cause);
+        assert_refused(db.prefix("").all().await, cause);
+        assert_refused(db.queue("jobs")?.send("job").await, cause);
+        assert_refused(db.transact(async |_| Ok(())).await, cause);
+        assert_refused(other.transact(async |_| db.get("k").await).await, cause);
+        assert_eq!(snapshot.get("k").await?, None);
+        other.put("k", "v").await?;
+        tx.outside(db.put("kept", "")).await?;
+        tx.put("lost", "")?;
+        Err::<(), _>(Error::custom("aborted"))
+    });
+    assert_refused(aborted.await, "aborted");
+    assert_eq!(db.prefix("").all().await?, [("kept".into(), "".into())]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_namespace_reaches_no_key_outside() -> Result<()> {
+    let db = Aspen::memory_with_shards(2).await?;
+    let (ann, bob) = (db.namespace("ann/")?, db.namespace("bob/")?);
+    ann.put("ann/k", "").await?;
+    bob.put("bob/k", "").await?;
+    let (cards, snapshot) = (ann.table::<u8, u8>("cards"), bob.snapshot().await?);
+    let cause = "outside the namespace \"bob/\"";
+    assert_refused(bob.get("ann/k").await, cause);
+    assert_refused(bob.get_many(["bob/k", "ann/k"]).await, cause);
+    assert_refused(bob.put("k", "").await, cause);
+    assert_refused(bob.add("n", 1).await, cause);
+    assert_refused(bob.delete_prefix("ann/").await, cause);
+    assert_refused(bob.prefix("ann/").all().await, cause);
+    assert_refused(bob.watch("ann/").await, cause);
+    assert_refused(snapshot.get("ann/k").await, cause);
+    assert_refused(bob.transact(async |tx| tx.table(&cards).put(1, &1)).await, cause);
+    let own = [("bob/k".into(), "".into())];
+    assert_eq!(bob.prefix("").all().await?, own);
+    assert_eq!(snapshot.prefix("").all().await?, own);
+    assert_eq!(bob.transact(async |tx| tx.prefix("").all().await).await?, own);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_layer_on_the_database_of_a_namespace_stays_in_it() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let tenant = db.namespace("tenant/")?;
+    db.time_series("meters").await?;
+    tenant.time_series("meters").await?;
+    TimeSeriesLayer::new(tenant.database()).remove("meters").await?;
+    TimeSeriesLayer::new(db.database()).open("meters").await?;
+    let removed = TimeSeriesLayer::new(tenant.database()).open("meters").await;
+    assert_refused(removed.map_err(Error::from), "meters");
+    Ok(())
+}
