@@ -52,6 +52,14 @@ pub(crate) fn summary(status: &UpgradeStatus) -> String {
     if status.is_finished() {
         return "the upgrade is finished".to_owned();
     }
+    let builds = || status.members.iter().filter_map(|member| member.build.as_ref());
+    if builds().any(|build| build.capabilities.has_this_release())
+        && builds().any(|build| !Capabilities::baseline().without(&build.capabilities).is_empty())
+    {
+        return "nodes of 0.1.4 or older cannot replicate with those of this version; restart all \
+                nodes with this version at once, or continue the upgrade with 0.1.5"
+            .to_owned();
+    }
     if status.is_finishing {
         return "finishing has started, so nodes may refuse a downgrade; run `aspen cluster upgrade \
                 finish` to complete it"

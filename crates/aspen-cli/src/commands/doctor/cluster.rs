@@ -197,7 +197,7 @@ fn versions(sample: &ClusterSample) -> Option<Finding> {
     }
     let each: Vec<String> =
         nodes.iter().map(|(it, nodes)| format!("{it} on {}", ids(nodes))).collect();
-    let action = "finish the upgrade, one node at a time; new features need it on all nodes";
+    let action = "finish the upgrade as `aspen cluster upgrade status` says";
     if each.len() > 1 {
         return Some(Warning.of(
             "mixed_versions",

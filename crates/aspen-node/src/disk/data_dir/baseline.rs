@@ -5,6 +5,10 @@ use aspen_storage::state::require_room_for_rewrite;
 
 use super::{DataDir, DataDirError, Identity};
 
+/// What a start takes before and during a rewrite, beside the copy: the log's journal and reserve,
+/// and the steps in which the copy grows.
+const START_BYTES: u64 = 48 << 20;
+
 impl DataDir {
     /// Shuts out the versions that cannot read what this one writes. It changes nothing unless each
     /// state has room for its rewrite, so that such a version can still be started then. Blocks.
@@ -21,7 +25,7 @@ impl DataDir {
                     path: self.path.clone(),
                     detail: format!("{error}"),
                 };
-                require_room_for_rewrite(&path).map_err(refuse)?;
+                require_room_for_rewrite(&path, START_BYTES).map_err(refuse)?;
             }
         }
         if self.peers().iter().any(|peer| peer.id != self.identity.node) {

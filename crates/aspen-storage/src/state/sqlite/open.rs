@@ -129,7 +129,7 @@ fn open_newest(
             return Ok((generation, lock, writer));
         }
         drop(writer);
-        require_room_for_rewrite(dir)?;
+        require_room_for_rewrite(dir, 0)?;
         rewrite(files, generation, group, format)?;
     }
 }

@@ -25,16 +25,17 @@ use crate::state::fault_point::FaultPoint;
 const SHARED_TABLES: &str = "SELECT name FROM main.sqlite_schema WHERE type = 'table' \
     AND name != 'meta' AND name IN (SELECT name FROM old.sqlite_schema)";
 
-/// Fails unless the disk has room for a copy of the state in a directory, if it has one. Blocks.
+/// Fails unless the disk has room for a copy of the state in a directory, if it has one, and for
+/// `spare_bytes` more. Blocks.
 ///
 /// # Errors
 /// `DiskFull`, with what to do.
 #[doc(hidden)]
-pub fn require_room_for_rewrite(dir: &Path) -> Result<(), StateError> {
+pub fn require_room_for_rewrite(dir: &Path, spare_bytes: u64) -> Result<(), StateError> {
     let files = Files::new(dir);
     let Some(path) = files.generation()?.map(|it| files.database(it)) else { return Ok(()) };
     let len = |path: &Path| path.metadata().map_or(0, |file| file.len());
-    let (needed, free) = (len(&path) + len(&wal::path_of(&path)), files.free_bytes());
+    let (needed, free) = (len(&path) + len(&wal::path_of(&path)) + spare_bytes, files.free_bytes());
     let sizes = || format!("a copy needs about {needed} bytes, and {free} are free");
     (needed <= free).ok_or_else(|| no_room(&path, &sizes()))
 }
