@@ -87,7 +87,7 @@ async fn read_every_way(reader: &Aspen, writer: &Aspen, rounds: &AtomicU32) -> R
         attempts.fetch_add(1, Relaxed);
         let both = (tx.table(&left).scan().all().await?, tx.table(&right).scan().all().await?);
         // Every attempt is outdated, and this write must not wait for it.
-        replace_rows(writer, rounds).await?;
+        tx.outside(replace_rows(writer, rounds)).await?;
         Ok(both)
     });
     let (rows, twin_rows) = both.await?;

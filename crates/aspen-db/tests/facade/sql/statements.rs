@@ -25,7 +25,7 @@ pub(super) async fn page(
 #[tokio::test(flavor = "multi_thread")]
 async fn every_placeholder_needs_its_value() {
     let db = open(2).await;
-    db.put("it's", "1").await.unwrap();
+    db.put("app/it's", "1").await.unwrap();
     let query = "SELECT value + ?2 FROM kv WHERE key GLOB ?1";
     let found = db.sql_with(query, ["*it's".into(), 0.5.into()]).await;
     assert_eq!(found.unwrap().rows(), [[1.5.into()]]);

@@ -235,7 +235,9 @@ async fn a_loop_over_several_pages_meets_each_document_once() {
     let users = collection(&database, indexed()).await;
     let user = |number: u64| (id(&number.to_string()), json!({"email": number, "state": number}));
     let all: Vec<_> = (0..COUNT).map(user).collect();
-    database.run(async |tx| users.insert_many(&tx, &all).await).await.unwrap();
+    for part in all.chunks(700) {
+        database.run(async |tx| users.insert_many(&tx, part).await).await.unwrap();
+    }
     let (tx, mut seen) = (database.begin(), 0);
     let by_state = users.using_index("state");
     let mut found = by_state.find(&tx, field("state").lt(5_000)).await.unwrap();
