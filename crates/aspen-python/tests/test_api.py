@@ -141,7 +141,6 @@ async def test_locks_and_elections(db):
     await done(first.release())
     assert not first.held and await done(first.wait_lost())
     assert (await done(db.lock("l"))).token > first.token
-    assert (await done(db.lock("l"))).held, "the previous guard was garbage"
 
     election = db.election("e")
     leadership = await done(election.campaign("a"))

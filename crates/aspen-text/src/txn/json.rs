@@ -212,7 +212,10 @@ mod tests {
                 "compare[0].value: expected a non-negative number",
             ),
             (r#"{"then": [{"add": {"key": "a", "number": 1.5}}]}"#, "then[0].add.number: expected"),
-            (r#"{"then": [{"max": {"key": "a", "number": -1}}]}"#, "then[0].max.number: -1 is out"),
+            (
+                r#"{"then": [{"max": {"key": "a", "number": 9223372036854775808}}]}"#,
+                "then[0].max.number: 9223372036854775808 is out",
+            ),
             (r#"{"then": [{"append": {"key": "a", "number": 1}}]}"#, "then[0].append.number: unk"),
             (r#"{"compare": [{"key": "a", "value": 1}]}"#, "compare[0].value: expected a string"),
             (r#"{"then": [{"delete_range": {"prefix": ""}}]}"#, "then[0].delete_range: an empty"),

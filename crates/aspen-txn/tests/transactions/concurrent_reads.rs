@@ -73,9 +73,8 @@ async fn asking_for_the_revision_beside_the_first_read_sets_no_other_one() {
     assert_eq!(store.linearizable.load(Ordering::Relaxed), 1);
 }
 
-/// A key that is stamped while a page is being read is not left out silently.
 #[tokio::test]
-async fn a_write_during_a_range_read_is_seen() {
+async fn writes_during_a_range_read_come_after_it() {
     let store = Arc::new(ChangingStore::default());
     let tx = database_over(store).begin();
     let write = async {
@@ -84,9 +83,9 @@ async fn a_write_during_a_range_read_is_seen() {
         tx.set_versionstamped(key("b"), stamp, StampPosition::Value(0)).unwrap();
     };
     let (page, ()) = tokio::join!(tx.get_range(KeyRange::all()), write);
-    let page = page.unwrap();
-    let keys: Vec<Key> = page.entries.into_iter().map(|(key, _)| key).collect();
-    assert_eq!(keys, [key("a")]);
+    assert_eq!(page.unwrap().entries, [(key("moved"), value("once more"))]);
+    let page = tx.get_range(KeyRange::all()).await.unwrap();
+    assert_eq!(page.entries, [(key("a"), value("mine"))]);
     let beyond = tx.get_range(page.next.unwrap()).await;
     assert!(matches!(beyond, Err(TransactionError::Unreadable { .. })), "{beyond:?}");
 }

@@ -61,11 +61,11 @@ async fn atomic_operations_show_in_ranges() {
     assert_eq!(page.entries, expected.map(|(name, content)| (key(name), value(content))));
 }
 
-/// A write to a key that the stream has passed is not seen; a write ahead of it is.
 #[tokio::test]
-async fn a_stream_sees_what_is_written_while_it_is_read() {
+async fn a_stream_sees_only_the_writes_before_it() {
     let (_, database) = store_of(&[("a", "1"), ("c", "1"), ("e", "1")]).await;
     let tx = database.begin();
+    tx.set(key("d"), value("2")).unwrap();
     let mut stream = tx.stream(RangeQuery::new(KeyRange::all()).page(1));
     assert_eq!(stream.try_next().await.unwrap().unwrap().0, key("a"));
     tx.set(key("a1"), value("2")).unwrap();
@@ -73,7 +73,7 @@ async fn a_stream_sees_what_is_written_while_it_is_read() {
     tx.set(key("A"), value("2")).unwrap();
     let rest: Vec<_> = stream.try_collect().await.unwrap();
     let rest: Vec<_> = rest.iter().map(|(key, _)| key.to_string()).collect();
-    assert_eq!(rest, ["a1", "e"]);
+    assert_eq!(rest, ["c", "d", "e"]);
 }
 
 #[tokio::test]
