@@ -228,7 +228,7 @@ proptest! {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_loop_over_several_pages_meets_each_document_once() {
     const COUNT: u64 = 2_100;
     let database = store().1;
