@@ -80,8 +80,8 @@ impl TimeSeries {
     pub async fn ingest(&self, batch: PointBatch) -> Result<Ingested, TimeSeriesError> {
         let (series, points): (Vec<Series>, Vec<SeriesPoints>) = batch.series.into_iter().unzip();
         // Many series are registered in bulk. A single one is left to its group of writes.
-        let mut ids =
-            if series.len() > 1 { self.ids_of(&series).await? } else { Vec::new() }.into_iter();
+        let ids = if series.len() > 1 { self.registry.ids_of(&series).await? } else { Vec::new() };
+        let mut ids = ids.into_iter();
         let written = stream::iter(series.into_iter().zip(points))
             .map(|(series, points)| self.ingest_grouped(series, ids.next(), points.sorted()))
             .buffer_unordered(INGEST_IN_FLIGHT);
@@ -107,7 +107,7 @@ impl TimeSeries {
             };
             match self.ingest_into(id, points).await {
                 Ok(ingested) => return Ok(ingested),
-                Err(IngestFailure::Dropped) => self.evict_id(series, id),
+                Err(IngestFailure::Dropped) => {}
                 Err(IngestFailure::Other(error)) => return Err(error),
                 Err(IngestFailure::TooMany) => break,
             }

@@ -10,7 +10,7 @@ use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
 use super::ingest::WriteGroups;
-use super::keys::{CatalogKeys, RegistryKeys, id_in};
+use super::keys::{CatalogKeys, id_in};
 use super::registry::SeriesRegistry;
 use super::rollup::corrupt;
 use super::{TimeSeries, TimeSeriesError, TimeSeriesOptions};
@@ -30,6 +30,12 @@ const PREFIX_DEFAULT: &[u8] = b"timeseries/";
 pub(crate) struct CatalogEntry {
     pub(crate) id: u64,
     pub(crate) options: TimeSeriesOptions,
+}
+
+impl CatalogEntry {
+    pub(crate) fn decode(value: &Value) -> Result<Self, TimeSeriesError> {
+        codec::decode(value.as_bytes()).map_err(|error| corrupt("the catalog", error))
+    }
 }
 
 /// Creates, opens and removes collections of time series over one store. Cheap to clone.
@@ -204,10 +210,7 @@ impl TimeSeriesLayer {
         let removing = self.removals().await?;
         for (key, _) in &removing {
             let id = id_in(key).ok_or_else(|| corrupt("the catalog", "a key without an id"))?;
-            let keys = RegistryKeys::new(&self.prefix, id);
-            SeriesRegistry::new(self.database.clone(), keys, "", self.progress.clone())
-                .clear()
-                .await?;
+            self.registry("", id).clear().await?;
             let body = async |tx: Transaction| Ok::<_, TimeSeriesError>(tx.delete(key.clone())?);
             self.database.run(body).await?;
         }
@@ -227,23 +230,13 @@ impl TimeSeriesLayer {
         CatalogKeys::new(&self.prefix)
     }
 
-    fn handle(&self, name: &str, entry: &CatalogEntry) -> TimeSeries {
-        let keys = RegistryKeys::new(&self.prefix, entry.id);
-        let registry =
-            SeriesRegistry::new(self.database.clone(), keys, name, self.progress.clone());
-        TimeSeries::new(self.clone(), registry, entry.clone())
+    fn registry(&self, name: &str, id: u64) -> SeriesRegistry {
+        SeriesRegistry::new(self.database.clone(), &self.prefix, name, id, self.progress.clone())
     }
 
-    /// The present options of a collection in the catalog, if it still is the one of this id.
-    #[boxed]
-    pub(crate) async fn options_of(
-        &self,
-        name: &str,
-        id: u64,
-    ) -> Result<TimeSeriesOptions, TimeSeriesError> {
-        let entry = self.database.run(async |tx| self.entry(&tx, name).await).await?;
-        let same = entry.filter(|entry| entry.id == id);
-        Ok(same.ok_or_else(|| missing(name))?.options)
+    fn handle(&self, name: &str, entry: &CatalogEntry) -> TimeSeries {
+        let (registry, options) = (self.registry(name, entry.id), entry.options.clone().into());
+        TimeSeries { layer: self.clone(), registry, options }
     }
 
     async fn entry(
@@ -251,9 +244,8 @@ impl TimeSeriesLayer {
         tx: &Transaction,
         name: &str,
     ) -> Result<Option<CatalogEntry>, TimeSeriesError> {
-        let Some(value) = tx.get(&self.catalog().collection(name)?).await? else { return Ok(None) };
-        let entry = codec::decode(value.as_bytes());
-        entry.map(Some).map_err(|error| corrupt("the catalog", error))
+        let value = tx.get(&self.catalog().collection(name)?).await?;
+        value.as_ref().map(CatalogEntry::decode).transpose()
     }
 }
 

@@ -86,6 +86,10 @@ impl TimeSeries {
             }
             next = names.next;
         }
+        if page.series.is_empty() && cursor.is_none() {
+            // The collection may be gone.
+            self.registry.entry().await?;
+        }
         Ok(page)
     }
 

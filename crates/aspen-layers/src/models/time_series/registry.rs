@@ -1,11 +1,11 @@
 //! The series of a collection: their ids by name and tags, and their names by id.
 
 use aspen_core::runtime::boxed;
-use aspen_core::{InvalidRequest, Key, Value, codec, runtime};
+use aspen_core::{InvalidRequest, Key, KeyRange, Value, codec, runtime};
 use aspen_txn::{Database, RangeQuery, Transaction};
 
-use super::keys::{RegistryKeys, SeriesKeys, id_in};
-use super::layer::{encoded, missing};
+use super::keys::{CatalogKeys, RegistryKeys, SeriesKeys, id_in};
+use super::layer::{CatalogEntry, encoded, missing};
 use super::rollup::corrupt;
 use super::series::SeriesId;
 use super::{Series, TimeSeriesError};
@@ -33,18 +33,34 @@ pub(crate) const LOOKED_UP_AT_ONCE: usize = 1_000;
 pub(crate) struct SeriesRegistry {
     pub(crate) database: Database,
     pub(crate) keys: RegistryKeys,
+    catalog: CatalogKeys,
     name: String,
+    id: u64,
     pub(crate) progress: RemovalProgress,
 }
 
 impl SeriesRegistry {
     pub(crate) fn new(
         database: Database,
-        keys: RegistryKeys,
+        prefix: &[u8],
         name: &str,
+        id: u64,
         progress: RemovalProgress,
     ) -> Self {
-        Self { database, keys, name: name.to_owned(), progress }
+        let (keys, catalog) = (RegistryKeys::new(prefix, id), CatalogKeys::new(prefix));
+        Self { database, keys, catalog, name: name.to_owned(), id, progress }
+    }
+
+    /// Returns the collection's entry in the catalog. Fails if it is gone, or names a later one.
+    #[boxed]
+    pub(crate) async fn entry(&self) -> Result<CatalogEntry, TimeSeriesError> {
+        self.database.run(async |tx| self.entry_in(&tx).await).await
+    }
+
+    async fn entry_in(&self, tx: &Transaction) -> Result<CatalogEntry, TimeSeriesError> {
+        let value = tx.get(&self.catalog.collection(&self.name)?).await?;
+        let entry = value.as_ref().map(CatalogEntry::decode).transpose()?;
+        entry.filter(|entry| entry.id == self.id).ok_or_else(|| missing(&self.name))
     }
 
     /// The collection's name.
@@ -57,18 +73,37 @@ impl SeriesRegistry {
         self.keys.series(id)
     }
 
-    /// The ids of series; new ones are registered.
+    /// The ids of the series that are registered, read outside any transaction.
     #[boxed]
-    pub(crate) async fn register(
+    pub(crate) async fn look_up(
         &self,
         series: &[Series],
-    ) -> Result<Vec<SeriesId>, TimeSeriesError> {
+    ) -> Result<Vec<Option<SeriesId>>, TimeSeriesError> {
         let mut ids = Vec::with_capacity(series.len());
-        for batch in series.chunks(REGISTERED_AT_ONCE) {
-            let body = async |tx: Transaction| self.register_batch(&tx, batch).await;
-            ids.extend(self.database.run(body).await?);
+        for batch in series.chunks(LOOKED_UP_AT_ONCE) {
+            let names = batch.iter().map(|series| self.name_key(series));
+            let names = names.collect::<Result<Vec<Key>, _>>()?;
+            let body = async |tx: Transaction| tx.get_many(&names).await;
+            for found in self.database.run(body).await? {
+                ids.push(found.as_ref().map(id_of).transpose()?);
+            }
         }
         Ok(ids)
+    }
+
+    /// The ids of series, in the same order; new ones are registered.
+    #[boxed]
+    pub(crate) async fn ids_of(&self, series: &[Series]) -> Result<Vec<SeriesId>, TimeSeriesError> {
+        let known = self.look_up(series).await?;
+        let unknown = series.iter().zip(&known).filter(|(_, id)| id.is_none());
+        let unknown: Vec<Series> = unknown.map(|(series, _)| series.clone()).collect();
+        let mut registered = Vec::with_capacity(unknown.len());
+        for batch in unknown.chunks(REGISTERED_AT_ONCE) {
+            let body = async |tx: Transaction| self.register_batch(&tx, batch).await;
+            registered.extend(self.database.run(body).await?);
+        }
+        let mut registered = registered.into_iter();
+        Ok(known.into_iter().filter_map(|id| id.or_else(|| registered.next())).collect())
     }
 
     async fn register_batch(
@@ -91,12 +126,15 @@ impl SeriesRegistry {
         Ok(ids)
     }
 
-    /// Fails if the collection was removed.
+    /// Fails if the collection was removed, or its namespace was cleared.
     pub(crate) async fn check_open(&self, tx: &Transaction) -> Result<(), TimeSeriesError> {
-        match tx.get(&self.keys.removed()?).await? {
-            Some(_) => Err(missing(&self.name)),
-            None => Ok(()),
+        let store = self.database.store();
+        if store.shards().is_some() || store.sole_shard(&KeyRange::all()).is_some() {
+            return self.entry_in(tx).await.map(drop);
         }
+        // A plain `ShardedStore` cannot read the catalog's partition in this transaction.
+        self.entry().await?;
+        tx.get(&self.keys.removed()?).await?.is_none().ok_or_else(|| missing(&self.name))
     }
 
     /// Registers a series under a new id.

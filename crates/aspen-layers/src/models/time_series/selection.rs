@@ -95,6 +95,10 @@ impl SeriesRegistry {
             None => self.all_of_metric(snapshot, &selector.metric).await?,
         };
         series.retain(|series, _| selector.matches(series));
+        if series.is_empty() {
+            // The collection may be gone.
+            self.entry().await?;
+        }
         Ok(series)
     }
 

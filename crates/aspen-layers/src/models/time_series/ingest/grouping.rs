@@ -25,6 +25,8 @@ const GROUPED_WRITES_MAX: usize = POINTS_AT_ONCE;
 pub(crate) struct WriteGroups(Mutex<BTreeMap<Key, Vec<GroupedWrite>>>);
 
 struct GroupedWrite {
+    /// The series' id, if the caller has just looked it up.
+    id: Option<SeriesId>,
     points: SeriesPoints,
     done: oneshot::Sender<Result<Ingested, TimeSeriesError>>,
 }
@@ -53,7 +55,7 @@ impl TimeSeries {
         let (key, (done, outcome)) = (self.registry.name_key(&series)?, oneshot::channel());
         if points.len() <= GROUPED_POINTS_MAX
             && let Some(is_first) =
-                self.layer.groups.push(&key, GroupedWrite { points: points.clone(), done })
+                self.layer.groups.push(&key, GroupedWrite { id, points: points.clone(), done })
         {
             if is_first {
                 runtime::spawn(
@@ -101,8 +103,8 @@ impl SeriesWriter {
     /// Writes a group and tells its callers, or returns it if it must be split.
     async fn write_group(&self, mut group: Vec<GroupedWrite>) -> Option<Vec<GroupedWrite>> {
         if group.len() <= 1 {
-            let GroupedWrite { points, done } = group.pop()?;
-            let _ = done.send(self.collection.ingest_series(&self.series, None, &points).await);
+            let GroupedWrite { id, points, done } = group.pop()?;
+            let _ = done.send(self.collection.ingest_series(&self.series, id, &points).await);
             return None;
         }
         let result = match self.write_together(&group).await {
@@ -114,7 +116,7 @@ impl SeriesWriter {
             ) => return Some(group),
             Err(IngestFailure::Other(error)) => Err(error),
         };
-        for GroupedWrite { points, done } in group {
+        for GroupedWrite { points, done, .. } in group {
             let _ = done.send(result.clone().map(|floor| floor.outcome_of(&points)));
         }
         None

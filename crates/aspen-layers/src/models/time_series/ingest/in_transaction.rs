@@ -1,8 +1,6 @@
 //! Stores points as part of the caller's transaction.
 
 use std::mem::DropGuard;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 
 use aspen_core::InvalidRequest;
 use aspen_core::runtime::boxed;
@@ -13,12 +11,6 @@ use crate::time_series::batch::SeriesPoints;
 use crate::time_series::registry::id_of;
 use crate::time_series::series::SeriesId;
 use crate::time_series::{PointBatch, Series, TimeSeries, TimeSeriesError};
-
-#[derive(Default)]
-struct TransactionIngest {
-    /// Whether the transaction may read ids that are not committed, and so must not be cached.
-    has_registered: AtomicBool,
-}
 
 impl TimeSeries {
     /// Stores a batch of points if and when the transaction commits. Transactions that write the
@@ -32,12 +24,14 @@ impl TimeSeries {
         tx: &Transaction,
         batch: PointBatch,
     ) -> Result<Ingested, TimeSeriesError> {
-        let state = tx.attachment::<TransactionIngest>();
         // Blocks must not be committed without their roll-ups.
         let unfinished = DropGuard::new(tx, Transaction::end);
         let (tx, mut ingested) = (&tx.exclusive().await, Ingested::default());
-        for (series, points) in batch.series {
-            ingested.points += self.write_in(tx, &state, &series, points.sorted()).await?;
+        let (series, points): (Vec<Series>, Vec<SeriesPoints>) = batch.series.into_iter().unzip();
+        // Outside the transaction, so that it need not involve the registry's shard.
+        let ids = self.registry.look_up(&series).await?;
+        for ((series, id), points) in series.iter().zip(ids).zip(points) {
+            ingested.points += self.write_in(tx, series, id, points.sorted()).await?;
         }
         DropGuard::dismiss(unfinished);
         Ok(ingested)
@@ -47,15 +41,18 @@ impl TimeSeries {
     async fn write_in(
         &self,
         tx: &Transaction,
-        state: &TransactionIngest,
         series: &Series,
+        mut known: Option<SeriesId>,
         points: SeriesPoints,
     ) -> Result<u64, TimeSeriesError> {
         let refuse = |reason: &str| {
             Err(InvalidRequest::new(format!("points of series {series} {reason}")).into())
         };
         for _ in 0..DROPPED_ATTEMPTS_MAX {
-            let id = self.id_in(tx, state, series).await?;
+            let id = match known.take() {
+                Some(id) => id,
+                None => self.id_in(tx, series).await?,
+            };
             match write::write(tx, &self.registry.series_keys(id), &self.options, &points).await {
                 Ok(floor) if floor.outcome_of(&points).too_old == 0 => {
                     return Ok(points.len() as u64);
@@ -65,31 +62,18 @@ impl TimeSeries {
                     return refuse("span too much time for one transaction");
                 }
                 Err(IngestFailure::Other(error)) => return Err(error),
-                Err(IngestFailure::Dropped) => self.evict_id(series, id),
+                Err(IngestFailure::Dropped) => {}
             }
         }
         Err(dropped_repeatedly(series))
     }
 
-    async fn id_in(
-        &self,
-        tx: &Transaction,
-        state: &TransactionIngest,
-        series: &Series,
-    ) -> Result<SeriesId, TimeSeriesError> {
-        if let Some(id) = self.cached_id(series) {
-            return Ok(id);
-        }
+    async fn id_in(&self, tx: &Transaction, series: &Series) -> Result<SeriesId, TimeSeriesError> {
         let name = self.registry.name_key(series)?;
-        let Some(found) = tx.get(&name).await? else {
-            state.has_registered.store(true, Relaxed);
-            self.registry.check_open(tx).await?;
-            return self.registry.add(tx, series, name).await;
-        };
-        let id = id_of(&found)?;
-        if !state.has_registered.load(Relaxed) {
-            self.cache_ids(vec![series.clone()], &[id]);
+        if let Some(found) = tx.get(&name).await? {
+            return id_of(&found);
         }
-        Ok(id)
+        self.registry.check_open(tx).await?;
+        self.registry.add(tx, series, name).await
     }
 }
