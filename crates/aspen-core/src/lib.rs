@@ -56,6 +56,7 @@ pub mod expiry;
 pub mod guide;
 pub mod kv;
 pub mod limits;
+pub mod number;
 pub mod pacing;
 pub mod replication;
 pub mod request;

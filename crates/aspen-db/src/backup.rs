@@ -65,6 +65,11 @@ impl Aspen {
     pub async fn backup_with_report(&self, path: impl AsRef<Path>) -> Result<BackupReport> {
         let path = path.as_ref();
         require_object(path)?;
+        if !self.database().prefix().as_bytes().is_empty() {
+            return Err(Error::invalid(
+                "a backup covers the whole database; take it through a handle without a namespace",
+            ));
+        }
         let request = BackupRequest::new(BackupTarget::File(locate(path).await?));
         let store = StoreShards::of_cluster(self.if_open()?.client()).await?;
         match request.run(&store).await {
@@ -75,7 +80,8 @@ impl Aspen {
 
     /// Restores a backup into this database, which must be empty, and returns the number of keys.
     /// The number of shards may differ from that of the original. Restore before you open any
-    /// collection or time series, because that writes keys.
+    /// collection or time series, because that writes keys. A namespace's handle restores only that
+    /// namespace, and the database may have other keys.
     ///
     /// The path is a backup file, or a directory of automatic or continuous backups. The files are
     /// verified before anything is written. If the restore is interrupted, the database refuses
@@ -124,7 +130,9 @@ impl Aspen {
             saved.adopt(self.database()).await?;
             return Ok(restore);
         }
-        options.request.prepare(source, &store).await.map_err(unreadable)
+        let mut request = options.request;
+        request.options.range = self.clamp(request.options.range)?;
+        request.prepare(source, &store).await.map_err(unreadable)
     }
 }
 

@@ -3,14 +3,14 @@
 use aspen_layers::number::{add_to_key, integer_in};
 use bytes::Bytes;
 
-use crate::keys::to_key;
+use crate::keys::{to_key, to_plain_key};
 use crate::{Aspen, Result, Snapshot, Transaction};
 
 impl Aspen {
     /// Adds to the integer in a key atomically, and returns the sum. The key keeps its TTL.
     ///
-    /// Decimal text stays text. A missing key counts as 0 and gets 64 little-endian bits, as with
-    /// `aspen kv incr`. [`Aspen::get_number`] reads both forms.
+    /// A missing key counts as 0, and gets decimal text. A number of 64 little-endian bits stays
+    /// binary. [`Aspen::get_number`] reads both forms.
     ///
     /// # Errors
     /// If the value or the sum is not a 64-bit integer.
@@ -30,7 +30,7 @@ impl Aspen {
 impl Transaction {
     /// Adds to the integer in a key, and returns the sum; see [`Aspen::add`].
     pub async fn add(&self, key: impl AsRef<[u8]>, delta: i64) -> Result<i64> {
-        let key = to_key(key)?;
+        let key = to_plain_key(key)?;
         Ok(add_to_key(self.raw(), &key, delta).await?)
     }
 

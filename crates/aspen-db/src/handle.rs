@@ -205,6 +205,13 @@ impl Aspen {
         Ok(key)
     }
 
+    /// Like [`Aspen::key`], for a key that is to be written or deleted.
+    pub(crate) fn key_to_write(&self, key: impl AsRef<[u8]>) -> Result<Key> {
+        let key = self.key(key)?;
+        aspen_layers::check_plain_write(&key)?;
+        Ok(key)
+    }
+
     /// Returns the part of a range that lies in this handle's namespace.
     pub(crate) fn clamp(&self, range: KeyRange) -> Result<KeyRange> {
         Ok(self.database().prefix().clamp(&range)?)

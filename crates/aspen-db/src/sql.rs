@@ -61,8 +61,8 @@ impl std::fmt::Debug for SqlPages {
 impl Aspen {
     /// Runs a read-only query in SQLite's dialect, on one consistent state.
     ///
-    /// The view `kv` has a row for each key, with the columns `key` and `value` among others.
-    /// The collections and tables of this handle's namespace can be selected by name.
+    /// The view `kv` has a row for each key of this handle's namespace, with the columns `key` and
+    /// `value` among others. The namespace's collections and tables can be selected by name.
     /// Pass values to [`Aspen::sql_with`] instead of writing them into the query.
     ///
     /// ```

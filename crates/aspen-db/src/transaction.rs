@@ -8,7 +8,7 @@ use aspen_layers::PlainDeletion;
 use bytes::Bytes;
 
 use crate::bounds::{byte_range, prefix_range};
-use crate::keys::{to_key, to_millis, to_value};
+use crate::keys::{to_key, to_millis, to_plain_key, to_value};
 use crate::scan::Source;
 use crate::{Aspen, Error, KeyBounds, Result, Scan};
 
@@ -158,7 +158,7 @@ impl Transaction {
 
     /// Sets the value of a key, and removes its TTL if it has one.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        Ok(self.tx.set(to_key(key)?, to_value(value)?)?)
+        Ok(self.tx.set(to_plain_key(key)?, to_value(value)?)?)
     }
 
     /// Sets a key that is deleted after `ttl`; see [`Aspen::put_with_ttl`].
@@ -168,12 +168,12 @@ impl Transaction {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<()> {
-        Ok(self.tx.set_with_ttl(to_key(key)?, to_value(value)?, to_millis(ttl))?)
+        Ok(self.tx.set_with_ttl(to_plain_key(key)?, to_value(value)?, to_millis(ttl))?)
     }
 
     /// Deletes a key if it exists.
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<()> {
-        Ok(self.tx.delete(to_key(key)?)?)
+        Ok(self.tx.delete(to_plain_key(key)?)?)
     }
 
     /// Deletes every plain key that starts with a prefix. The commit fails where

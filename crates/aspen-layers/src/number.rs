@@ -1,35 +1,8 @@
-//! Counters: JSON integers in tables, and decimal text or 64 bits in plain keys.
+//! Counters in tables and plain keys.
 
+use aspen_core::number::{decimal, is_text};
 use aspen_core::{InvalidRequest, Key, Value};
 use aspen_txn::{Transaction, TransactionError};
-
-/// Whether people have written these bytes: UTF-8 with no control characters but white space, and
-/// not that alone.
-pub fn is_text(bytes: &[u8]) -> bool {
-    let is_typed = |c: char| !c.is_control() || c.is_ascii_whitespace();
-    let text = std::str::from_utf8(bytes).ok();
-    text.is_some_and(|text| !text.trim().is_empty() && text.chars().all(is_typed))
-}
-
-/// The number in eight bytes, little-endian, unless they are text: a counter with only printable
-/// bytes would have passed 2^61.
-pub fn counter(bytes: &[u8]) -> Option<i64> {
-    let number = i64::from_le_bytes(bytes.try_into().ok()?);
-    (!is_text(bytes)).then_some(number)
-}
-
-/// A whole number written as Rust writes it (`007` is a name), and the line end behind it.
-pub fn decimal(bytes: &[u8]) -> Option<(i128, &str)> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let digits = text.trim_end_matches(['\r', '\n']);
-    let number: i128 = digits.parse().ok()?;
-    (number.to_string() == digits).then_some((number, &text[digits.len()..]))
-}
-
-/// The number that a value holds in either form.
-pub fn number(bytes: &[u8]) -> Option<i128> {
-    counter(bytes).map(i128::from).or_else(|| decimal(bytes).map(|(number, _)| number))
-}
 
 /// Returns the integer that a key's value holds as decimal text, or in up to 64 little-endian bits.
 ///
@@ -63,7 +36,7 @@ pub async fn add_to_entry(
     .await
 }
 
-/// Like [`add_to_entry`], for a plain key. Decimal text stays text, and a new key gets 64 bits.
+/// Like [`add_to_entry`], for a plain key. A binary number stays binary.
 ///
 /// # Errors
 /// As [`add_to_entry`].
@@ -77,14 +50,14 @@ pub async fn add_to_key(tx: &Transaction, key: &Key, delta: i64) -> Result<i64, 
     .await
 }
 
-/// Encodes a key's next number in the form of its current one.
+/// Encodes a key's next number: as decimal text, unless the current one is binary.
 pub fn in_form_of(key: &Key, current: Option<&Value>, number: i64) -> Vec<u8> {
     let bits = number.to_le_bytes();
-    match current.and_then(|value| decimal(value.as_bytes())) {
-        Some((_, line_end)) => format!("{number}{line_end}").into_bytes(),
-        // A table holds JSON, and these bits would be read back as text.
-        None if crate::table::is_entry_key(key) || is_text(&bits) => number.to_string().into(),
-        None => bits.to_vec(),
+    match current.map(|value| decimal(value.as_bytes())) {
+        Some(Some((_, line_end))) => format!("{number}{line_end}").into_bytes(),
+        // A table holds JSON, and some bits would be read back as text.
+        Some(None) if !crate::table::is_entry_key(key) && !is_text(&bits) => bits.to_vec(),
+        _ => number.to_string().into(),
     }
 }
 
@@ -154,21 +127,4 @@ pub(crate) fn string_len(text: &[u8]) -> usize {
         }
     }
     text.len()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_number_is_read_in_either_form() {
-        assert_eq!(counter(&(-1_i64).to_le_bytes()), Some(-1));
-        assert_eq!((counter(b"12345678"), counter(b"1")), (None, None));
-        assert_eq!(decimal(b"-40\r\n"), Some((-40, "\r\n")));
-        for name in ["", "007", "+1", "1.5", "1 ", "1e3", "-0", "seven"] {
-            assert_eq!(number(name.as_bytes()), None, "{name:?}");
-        }
-        assert_eq!(number(b"12345678"), Some(12_345_678));
-        assert_eq!(number(&7_u64.to_le_bytes()), Some(7));
-    }
 }

@@ -13,6 +13,7 @@ use aspen_core::{
 };
 use bytes::Bytes;
 
+pub use self::layer_key::check_plain_write;
 use self::layer_key::{layer_of, possible_catalogs};
 use crate::Namespace;
 use crate::namespace::LAYER_PREFIXES;

@@ -47,7 +47,7 @@ pub fn is_entry_key(key: &Key) -> bool {
     let mut elements = names.filter_map(|name| name.splitn(2, |byte| *byte == b'/').nth(1));
     // Some type codes are printable, so text can happen to look like a float or a UUID.
     elements.any(|element| {
-        (element.len() == 1 || !crate::number::is_text(element))
+        (element.len() == 1 || !aspen_core::number::is_text(element))
             && crate::tuple::unpack::<(Element,)>(element).is_ok()
     })
 }

@@ -355,14 +355,14 @@ async def test_queries(db):
 async def test_a_snapshot_ignores_later_writes(api, db):
     app = db.namespace("app/")
     table, items = app.table("t"), await done(app.collection("items"))
-    await done(db.put("k", "old"))
+    await done(db.put("app/k", "old"))
     await done(table.put(("a", 1), 1))
     await done(items.put("a", {"n": 1}))
 
     async def check(snapshot):
-        assert await done(snapshot.get("k")) == b"old"
-        for pairs in snapshot.prefix("k"), snapshot.range("k", "l"):
-            assert await listed(pairs) == [(b"k", b"old")]
+        assert await done(snapshot.get("app/k")) == b"old"
+        for pairs in snapshot.prefix("app/k"), snapshot.range("app/k", "app/l"):
+            assert await listed(pairs) == [(b"app/k", b"old")]
         rows, documents = snapshot.table(table), snapshot.collection(items)
         assert await done(rows.get(("a", 1))) == await done(rows.count()) == 1
         for entries in rows.items(), rows.prefix("a", reverse=True, limit=1):
@@ -377,7 +377,7 @@ async def test_a_snapshot_ignores_later_writes(api, db):
     async with AsyncExitStack() as stack:
         enter = stack.enter_async_context if api is aio else stack.enter_context
         entered = await done(enter(app.snapshot()))
-        await done(db.delete("k"))
+        await done(db.delete("app/k"))
         await done(table.clear())
         await done(items.delete("a"))
         # The snapshots do not have this index.

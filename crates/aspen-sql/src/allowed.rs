@@ -102,6 +102,7 @@ const FUNCTIONS: &[&str] = &[
     "ceiling",
     "cos",
     "cosh",
+    "counter",
     "degrees",
     "exp",
     "floor",

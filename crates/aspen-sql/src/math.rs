@@ -1,4 +1,4 @@
-//! SQLite's math functions, which the bundled library is built without.
+//! SQLite's math functions, which the bundled library is built without, and `counter`.
 //!
 //! A build flag would enable them only in this workspace, not in applications that embed Aspen.
 
@@ -62,6 +62,7 @@ fn positive(x: f64) -> f64 {
 /// Adds the functions to a connection. Each returns `NULL` if an argument is not a number.
 pub(super) fn register(connection: &Connection) -> rusqlite::Result<()> {
     connection.create_scalar_function("pi", 0, PURE, |_| Ok(PI))?;
+    connection.create_scalar_function("counter", 1, PURE, |call| Ok(counter(call.get_raw(0))))?;
     for (name, round) in ROUNDING {
         connection.create_scalar_function(name, 1, PURE, move |call| {
             Ok(match Number::of(call.get_raw(0)) {
@@ -81,6 +82,14 @@ pub(super) fn register(connection: &Connection) -> rusqlite::Result<()> {
         })?;
     }
     Ok(())
+}
+
+/// Returns the integer that a value holds as decimal text, or in 64 little-endian bits.
+fn counter(value: ValueRef<'_>) -> Option<i64> {
+    match value {
+        ValueRef::Integer(integer) => Some(integer),
+        _ => aspen_core::number::number(value.as_bytes().ok()?)?.try_into().ok(),
+    }
 }
 
 /// Returns an argument as a floating-point number, if it is numeric.

@@ -60,6 +60,11 @@ pub trait QueriedShards: Send + Sync + 'static {
     /// Every shard that may own a key of a range, in ascending order.
     fn owners(&self, range: &KeyRange) -> Vec<ShardId>;
 
+    /// The keys that the views of keys show.
+    fn visible(&self) -> KeyRange {
+        KeyRange::all()
+    }
+
     /// The newest revision of each owner of a range. Together they are one consistent state of
     /// that range, and of all keys if there is only one shard.
     ///

@@ -1,10 +1,10 @@
 //! The JSON forms of the store's results.
 
+use aspen_core::number;
 use aspen_core::{
     KeyValue, OperationResult, Revision, SqlReply, SqlRow, SqlValue, TransactionOutcome,
     WatchChange, WatchEvent,
 };
-use aspen_layers::number;
 use serde_json::{Map, Value as Json, json};
 
 use crate::text;
@@ -50,13 +50,13 @@ impl Dialect {
         text::revision(revision).map_or(Json::Null, |revision| self.integer(revision))
     }
 
-    /// Converts a key with its value and metadata. A counter also gets the field `number`.
+    /// Converts a key with its value and metadata. An integer also gets the field `number`.
     pub fn entry(self, entry: &KeyValue) -> Json {
         let mut object = Map::with_capacity(7);
         text::insert_bytes(&mut object, "key", entry.key.as_bytes());
         text::insert_bytes(&mut object, "value", entry.value.as_bytes());
         let mut json = Json::Object(object);
-        if let Some(number) = number::counter(entry.value.as_bytes()) {
+        if let Some(Ok(number)) = number::number(entry.value.as_bytes()).map(i64::try_from) {
             json["number"] = self.integer(number);
         }
         json["version"] = self.integer(entry.version);

@@ -1,7 +1,7 @@
 //! The conversion of bytes to text and JSON, and back.
 
+use aspen_core::number;
 use aspen_core::{Key, KeyValue, LeaseId, Revision};
-use aspen_layers::number;
 use data_encoding::{BASE64, HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde_json::{Map, Value as Json, json};
 

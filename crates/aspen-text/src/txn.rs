@@ -31,7 +31,7 @@ compares: value("k") = "v"; version, create, mod or lease("k") = NUMBER (0: abse
   < and >.
 operations: put KEY VALUE [--lease ID | --ttl TIME | --expires-at 2030-01-31T12:00:00Z],
   del or get KEY | FROM TO | --prefix P | --from K, get … --limit N,
-  add, max, min KEY NUMBER: a number that is text stays text, others have 64 bits (little-endian),
+  add, max, min KEY NUMBER: signed 64-bit integers, stored as decimal text unless they are binary,
   bit_and, bit_or, bit_xor, byte_max, byte_min, append, compare_and_clear KEY VALUE.
 Put words with spaces or quotes in "…", with the escapes \n, \t, \r, \0, \\, \", \' and \xHH.
 

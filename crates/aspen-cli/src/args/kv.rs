@@ -24,8 +24,8 @@ pub(crate) enum KvCommand {
     Set(SetArgs),
     /// Add to a number atomically and print the result.
     ///
-    /// A decimal number stays decimal. A new key becomes a 64-bit counter, as with a transaction's
-    /// `add`; read it with `kv get --number`.
+    /// A missing key counts as 0, and gets decimal text. A binary number stays binary; read it with
+    /// `kv get --number`.
     Incr {
         /// The key.
         key: OsString,
@@ -106,7 +106,7 @@ pub(crate) struct GetArgs {
     /// Print values in hexadecimal.
     #[arg(long, conflicts_with_all = ["number", "raw"])]
     pub(crate) hex: bool,
-    /// Print numbers in decimal, including the 64-bit integers written by a transaction's `add`.
+    /// Print numbers in decimal, including binary 64-bit integers.
     #[arg(long, conflicts_with = "raw")]
     pub(crate) number: bool,
     /// Print exactly the stored bytes, without a trailing newline.

@@ -22,7 +22,19 @@ pub(crate) async fn in_tables(db: Aspen) -> Result<()> {
 }
 
 pub(crate) async fn in_keys(db: Aspen) -> Result<()> {
-    assert_eq!(db.add("tally", -2).await?, -2);
+    let in_sql = async |column: &str| -> Result<SqlValue> {
+        let rows = db.sql(format!("SELECT {column} FROM kv WHERE key = 'tally'")).await?;
+        Ok(rows.rows()[0][0].clone())
+    };
+    assert_eq!(db.add("tally", 300).await?, 300);
+    assert_eq!(
+        [in_sql("value + 0").await?, in_sql("counter(value)").await?],
+        [300, 300].map(Into::into)
+    );
+
+    db.put("tally", 300_i64.to_le_bytes()).await?;
+    assert_eq!(in_sql("counter(value)").await?, 300.into());
+    assert_eq!(db.add("tally", -302).await?, -2);
     assert_eq!(db.get("tally").await?.unwrap()[..], (-2_i64).to_le_bytes());
     let like_text = i64::from_le_bytes(*b"11111111");
     db.add("tally", like_text + 2).await?;

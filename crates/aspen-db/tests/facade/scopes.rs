@@ -1,7 +1,18 @@
 //! What a transaction's closure and a namespace's handle can reach.
 
+use std::time::{Duration, UNIX_EPOCH};
+
+use aspen_db::document::{DocumentType, Query};
 use aspen_db::raw::layers::time_series::TimeSeriesLayer;
+use aspen_db::time_series::Series;
 use aspen_db::{Aspen, Error, Result};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Serialize, Deserialize, DocumentType)]
+struct Note {
+    #[document(id)]
+    id: u8,
+}
 
 fn assert_refused<T: std::fmt::Debug>(result: Result<T>, cause: &str) {
     let message = result.unwrap_err().to_string();
@@ -48,6 +59,11 @@ async fn a_namespace_reaches_no_key_outside() -> Result<()> {
     assert_refused(bob.watch("ann/").await, cause);
     assert_refused(snapshot.get("ann/k").await, cause);
     assert_refused(bob.transact(async |tx| tx.table(&cards).put(1, &1)).await, cause);
+    assert_refused(bob.backup("unwritten").await, "whole database");
+    for view in ["kv", "kv_history"] {
+        assert_eq!(bob.sql(format!("SELECT key FROM {view}")).await?.rows(), [["bob/k".into()]]);
+    }
+    assert_eq!(bob.sql("SELECT count(*) FROM kv").await?.rows(), [[1.into()]]);
     let own = [("bob/k".into(), "".into())];
     assert_eq!(bob.prefix("").all().await?, own);
     assert_eq!(snapshot.prefix("").all().await?, own);
@@ -66,4 +82,49 @@ async fn a_layer_on_the_database_of_a_namespace_stays_in_it() -> Result<()> {
     let removed = TimeSeriesLayer::new(tenant.database()).open("meters").await;
     assert_refused(removed.map_err(Error::from), "meters");
     Ok(())
+}
+
+#[tokio::test]
+async fn old_handles_fail_once_their_namespace_is_cleared() -> Result<()> {
+    for shards in [1, 4] {
+        let tenant = Aspen::memory_with_shards(shards).await?.namespace("tenant/")?;
+        let (meters, power) =
+            (tenant.time_series("meters").await?, Series::new("w", [("a", "1")])?);
+        let notes = tenant.collection::<Note>("notes").await?;
+        let note = Note { id: 1 };
+        meters.record(&power, UNIX_EPOCH, 1.0).await?;
+        notes.put(&note).await?;
+        tenant.delete_prefix("tenant/").await?;
+
+        let (cause, times) =
+            ("\"meters\" does not exist", UNIX_EPOCH..UNIX_EPOCH + Duration::from_secs(1));
+        assert_refused(meters.record(&power, UNIX_EPOCH, 2.0).await, cause);
+        let record = tenant
+            .transact(async |tx| tx.time_series(&meters).record(&power, UNIX_EPOCH, 2.0).await);
+        assert_refused(record.await, cause);
+        assert_refused(meters.points(&power, times).await, cause);
+        assert_refused(notes.put(&note).await, "no collection notes");
+        assert_refused(notes.get(1).await, "no collection notes");
+        assert_refused(notes.count(Query::all()).await, "no collection notes");
+        assert_eq!(tenant.prefix("").all().await?, []);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn plain_writes_leave_the_keys_of_layers_alone() -> Result<()> {
+    let db = Aspen::memory().await?;
+    db.queue("jobs")?.send("job").await?;
+    db.time_series("meters")
+        .await?
+        .record(&Series::new("w", [("a", "1")])?, UNIX_EPOCH, 1.0)
+        .await?;
+    let before = db.prefix("").all().await?;
+    for (key, _) in &before {
+        assert_refused(db.put(key, "").await, "belongs to");
+        assert_refused(db.delete(key).await, "belongs to");
+        assert_refused(db.transact(async |tx| tx.delete(key.clone())).await, "belongs to");
+    }
+    assert_eq!(db.prefix("").all().await?, before);
+    db.put([&b"timeseries/"[..], &1_u64.to_be_bytes()].concat(), "").await
 }

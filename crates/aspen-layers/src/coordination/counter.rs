@@ -1,15 +1,22 @@
 //! Counters without write conflicts.
 
 use aspen_core::{
-    AtomicOperation, InvalidRequest, Key, Operation, OperationResult, Value, WriteError,
-    WriteFailure,
+    AtomicOperation, Compare, InvalidRequest, Key, Operation, OperationResult, Revision, Value,
+    WriteError, WriteFailure,
 };
-use aspen_txn::TransactionBuilder;
+use aspen_txn::{Transaction, TransactionBuilder, TransactionError};
 
 use super::CoordinationError;
 use super::keyspace::Keyspace;
 
-/// A shared counter. Concurrent additions do not conflict. It wraps around on `i64` overflow.
+/// The largest delta that is added without reading the sum first.
+const BLIND_DELTA_MAX: u64 = 1 << 24;
+
+/// From this sum on, every addition reads it first. Below it, an overflow would take 2^38 of the
+/// largest blind additions.
+const LARGE_SUM_MIN: u64 = 1 << 62;
+
+/// A shared signed counter. Concurrent additions of up to 2^24 do not conflict.
 #[derive(Clone, Debug)]
 pub struct Counter {
     keyspace: Keyspace,
@@ -20,12 +27,39 @@ impl Counter {
         Self { keyspace }
     }
 
-    /// Adds a number, which may be negative, and returns the sum. One round trip.
+    /// Adds a number, which may be negative, and returns the sum. A small one takes one round trip.
     ///
     /// # Errors
-    /// See [`CoordinationError`]. If `may_have_applied` is true, the number may have been added.
+    /// If the sum would overflow; also see [`CoordinationError`]. If `may_have_applied` is true,
+    /// the number may have been added.
     pub async fn add(&self, delta: i64) -> Result<i64, CoordinationError> {
-        add_and_get(&self.keyspace, delta.to_le_bytes()).await.map(i64::from_le_bytes)
+        if delta.unsigned_abs() <= BLIND_DELTA_MAX {
+            let is_small = Compare::mod_revision(self.large_mark(), Revision::ZERO);
+            if let Some(sum) = add_if(&self.keyspace, Some(is_small), delta.to_le_bytes()).await? {
+                return Ok(i64::from_le_bytes(sum));
+            }
+        }
+        let database = &self.keyspace.coordinator.database;
+        Ok(database.run(async |tx| self.add_checked(&tx, delta).await).await?)
+    }
+
+    async fn add_checked(&self, tx: &Transaction, delta: i64) -> Result<i64, TransactionError> {
+        let key = key(&self.keyspace);
+        let current = tx.get(&key).await?.map_or(0, |value| i64::from_le_bytes(bytes_of(&value)));
+        let sum = current.checked_add(delta).ok_or_else(|| {
+            InvalidRequest::new(format!("adding {delta} to the counter at {current} overflows"))
+        })?;
+        tx.set(key, Value::new(sum.to_le_bytes().to_vec())?)?;
+        if sum.unsigned_abs() >= LARGE_SUM_MIN {
+            tx.set(self.large_mark(), Value::default())?;
+        } else {
+            tx.delete(self.large_mark())?;
+        }
+        Ok(sum)
+    }
+
+    fn large_mark(&self) -> Key {
+        self.keyspace.key(&[b"l"])
     }
 
     /// Returns the current value, which is 0 if nothing has been added yet.
@@ -42,7 +76,8 @@ impl Counter {
     /// # Errors
     /// As [`Counter::add`].
     pub async fn reset(&self) -> Result<(), CoordinationError> {
-        self.keyspace.store().delete(key(&self.keyspace)).await?;
+        let reset = TransactionBuilder::new().delete(key(&self.keyspace)).delete(self.large_mark());
+        reset.execute(&**self.keyspace.store()).await?;
         Ok(())
     }
 }
@@ -55,19 +90,22 @@ fn bytes_of(value: &Value) -> [u8; 8] {
     value.as_bytes().try_into().unwrap_or_default()
 }
 
-/// Adds to a primitive's number, and reads it, in one write.
-pub(super) async fn add_and_get(
+/// Adds to a primitive's number and reads it in one write, unless a condition fails.
+pub(super) async fn add_if(
     keyspace: &Keyspace,
+    condition: Option<Compare>,
     delta: [u8; 8],
-) -> Result<[u8; 8], CoordinationError> {
+) -> Result<Option<[u8; 8]>, CoordinationError> {
     let delta = Value::new(delta.to_vec()).map_err(InvalidRequest::from)?;
     let outcome = TransactionBuilder::new()
+        .when(condition)
         .atomic(key(keyspace), AtomicOperation::Add(delta))
         .then([Operation::Get { key: key(keyspace) }])
         .execute(&**keyspace.store())
         .await?;
     match outcome.results.last() {
-        Some(OperationResult::Get(Some(entry))) => Ok(bytes_of(&entry.value)),
+        Some(OperationResult::Get(Some(entry))) => Ok(Some(bytes_of(&entry.value))),
+        None if !outcome.succeeded => Ok(None),
         other => {
             let bug =
                 WriteFailure::Bug(format!("unexpected result of a counter update: {other:?}"));

@@ -7,7 +7,7 @@ use aspen_core::InvalidRequest;
 use tokio::sync::Mutex;
 
 use super::CoordinationError;
-use super::counter::add_and_get;
+use super::counter::add_if;
 use super::keyspace::Keyspace;
 
 /// The maximum number of values that a sequence reserves at a time. Values that are reserved but
@@ -48,7 +48,8 @@ impl Sequence {
 
     async fn take_block(&self) -> Result<Range<u64>, CoordinationError> {
         let block = u64::from(self.block);
-        let end = u64::from_le_bytes(add_and_get(&self.keyspace, block.to_le_bytes()).await?);
+        let end = add_if(&self.keyspace, None, block.to_le_bytes()).await?;
+        let end = end.map_or(0, u64::from_le_bytes);
         let start = end.checked_sub(block);
         let start = start.ok_or_else(|| InvalidRequest::new("the sequence is exhausted"))?;
         Ok(start..end)

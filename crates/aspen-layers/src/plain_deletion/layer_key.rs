@@ -1,6 +1,6 @@
 //! Recognizes the keys of layers by their form, because namespaces are not registered.
 
-use aspen_core::Key;
+use aspen_core::{InvalidRequest, Key};
 
 use crate::subspace::Subspace;
 use crate::table::is_entry_key;
@@ -8,17 +8,38 @@ use crate::table::is_entry_key;
 /// Returns the layer that a key belongs to, in any namespace. Of a collection, only the header
 /// keys can be told from an application's own tuples.
 pub(super) fn layer_of(key: &Key) -> Option<&'static str> {
-    let bytes = key.as_bytes();
     if is_entry_key(key) {
-        Some("a table")
-    } else if after(bytes, b"coordination/").any(is_primitive) {
-        Some("a queue, lock or other coordination primitive")
-    } else if after(bytes, b"timeseries/").any(is_time_series) {
-        Some("a time series collection")
-    } else if is_collection_header(bytes) || is_directory_node(bytes) {
-        Some("a collection or directory")
-    } else {
+        return Some("a table");
+    }
+    let bytes = key.as_bytes();
+    private_layer_of(bytes).or(is_directory_node(bytes).then_some("a collection or directory"))
+}
+
+/// Checks that a plain write of a key cannot damage a layer. A table's entries are open to it.
+///
+/// # Errors
+/// If the key has the form of a layer's own keys.
+pub fn check_plain_write(key: &Key) -> Result<(), InvalidRequest> {
+    match private_layer_of(key.as_bytes()).filter(|_| !is_entry_key(key)) {
+        None => Ok(()),
+        Some(layer) => Err(InvalidRequest::new(format!(
+            "nothing was written, because the key \"{}\" belongs to {layer}; use that layer's own \
+             calls, or another key",
+            key.as_bytes().escape_ascii()
+        ))),
+    }
+}
+
+/// Knows only the forms that an application's keys do not have by chance.
+fn private_layer_of(key: &[u8]) -> Option<&'static str> {
+    if !key.contains(&0) {
         None
+    } else if after(key, b"coordination/").any(is_primitive) {
+        Some("a queue, lock or other coordination primitive")
+    } else if after(key, b"timeseries/").any(is_time_series) {
+        Some("a time series collection")
+    } else {
+        is_collection_header(key).then_some("a collection or directory")
     }
 }
 
@@ -47,7 +68,7 @@ fn is_primitive(rest: &[u8]) -> bool {
 fn is_time_series(rest: &[u8]) -> bool {
     let Some(end) = rest.iter().position(|byte| *byte == 0) else { return false };
     let is_id = |id: &[u8]| id.len() == 16 && id.iter().all(u8::is_ascii_hexdigit);
-    end == 0 || rest[..end].split(|byte| *byte == b'/').all(is_id)
+    matches!(rest, [0, b'n' | b'd', ..]) || rest[..end].split(|byte| *byte == b'/').all(is_id)
 }
 
 fn is_collection_header(key: &[u8]) -> bool {

@@ -53,13 +53,13 @@ impl Rows {
         plan: TablePlan,
         wanted: Wanted,
     ) -> Result<Self, Failure> {
-        if wanted.range.is_empty() {
+        let range = wanted.range.intersection(&session.shards.visible());
+        if range.is_empty() {
             return Ok(Self::Counted(0));
         }
-        let mut shards = session.revisions(&wanted.range)?;
+        let mut shards = session.revisions(&range)?;
         let is_wanted = |shard: ShardId| wanted.shard.is_none_or(|it| it == i64::from(shard.get()));
         shards.retain(|(shard, _)| is_wanted(*shard));
-        let range = wanted.range;
         match table {
             Table::KvState => states(session, shards),
             Table::KvHistory => Ok(history(session, &shards, &range, plan)),

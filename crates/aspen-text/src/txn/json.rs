@@ -1,9 +1,9 @@
 //! The JSON format of transactions.
 
+use aspen_core::number;
 use aspen_core::{
     Compare, CompareTarget, Key, Operation, Revision, SCAN_RESULTS_DEFAULT, Transaction, Value,
 };
-use aspen_layers::number;
 use serde_json::Value as Json;
 
 use super::atomic::{ATOMIC, Atomic};

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use aspen_core::{
-    Consistency, Key, KeyRange, KeyValueStore, MemoryStore, ReadError, ReadReply, ReadRequest,
-    ScanPage, ScanRequest, StampPosition, TransactionOutcome, Value, Versionstamp, WriteCommand,
-    WriteError,
+    Consistency, KeyRange, KeyValueStore, MemoryStore, ReadError, ReadReply, ReadRequest, ScanPage,
+    ScanRequest, StampPosition, TransactionOutcome, Value, Versionstamp, WriteCommand, WriteError,
 };
 use aspen_txn::TransactionError;
 use async_trait::async_trait;

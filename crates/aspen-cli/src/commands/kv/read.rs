@@ -1,8 +1,8 @@
 //! The command `aspen kv get`.
 
 use aspen_client::Client;
+use aspen_core::number;
 use aspen_core::{Key, KeyValue, KeyValueStore, Leases, ReadReply, ReadRequest};
-use aspen_layers::number;
 use serde_json::{Value as Json, json};
 
 use crate::args::kv::GetArgs;

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use aspen_client::txn::Database;
 use aspen_core::expiry::Expiry;
+use aspen_core::number;
 use aspen_core::{
     AtomicOperation, Compare, Key, KeyRange, KeyValueStore, Operation, OperationResult, Projection,
     Rejection, Revision, SCAN_RESULTS_MAX, ScanRequest, Transaction, TransactionOutcome,
     WriteCommand, WriteError, WriteFailure,
 };
-use aspen_layers::number;
 use aspen_layers::{Namespace, PlainDeletion};
 use aspen_text::Dialect;
 use serde_json::json;

@@ -25,6 +25,20 @@ async fn a_counter_adds_up_what_all_add_and_answers_each_sum() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_counter_refuses_to_overflow() {
+    let process = Process::default();
+    let counter = process.coordinator().counter("bytes").unwrap();
+    for (limit, step) in [(i64::MAX, 1), (i64::MIN, -1)] {
+        counter.add(limit - step).await.unwrap();
+        assert_eq!(counter.add(step).await.unwrap(), limit);
+        let error = counter.add(step).await.unwrap_err();
+        assert!(error.to_string().contains("overflows"), "{error}");
+        assert_eq!(counter.get().await.unwrap(), limit);
+        counter.reset().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sequence_gives_no_number_twice_whatever_the_blocks() {
     let process = Process::default();
     let clients = (0..6).map(|client| {

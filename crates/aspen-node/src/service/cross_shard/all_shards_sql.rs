@@ -86,7 +86,9 @@ impl AllShardsSql {
         if cfg!(madsim) {
             return Ok(None);
         }
-        if statement.is_plain() && self.suits_views(statement).await? {
+        // A shard's own views show all keys.
+        let is_root = statement.namespace.is_empty();
+        if is_root && statement.is_plain() && self.suits_views(statement).await? {
             return Ok(None);
         }
         if let Some(page) = self.sql.resume(statement).await? {
@@ -94,7 +96,7 @@ impl AllShardsSql {
         }
         let namespace = Namespace::new(statement.namespace.clone())?;
         let revisions = statement.position.as_ref().map(|position| position.revisions.clone());
-        let shards = self.shards(statement.group, revisions).await?;
+        let shards = self.shards(statement, revisions).await?;
         let (names, is_whole) =
             (ShardedSql::names_in(&statement.request.query), shards.only.is_none());
         let page = self.sql.start(shards, statement, move |name, read| {
@@ -112,28 +114,29 @@ impl AllShardsSql {
             QueryAccess::KeySearch
                 if statement.request.consistency == Consistency::Linearizable =>
             {
-                let shards = self.shards(statement.group, None).await;
+                let shards = self.shards(statement, None).await;
                 !shards.is_ok_and(|shards| shards.owners(&KeyRange::all()).len() == 1)
             }
             QueryAccess::KeySearch | QueryAccess::Views => true,
         })
     }
 
-    /// Returns all shards or that of one `group`, at their newest state or at `revisions`.
+    /// Returns the shards that a statement reads, at their newest state or at `revisions`.
     async fn shards(
         &self,
-        group: Option<GroupId>,
+        statement: &SqlStatement,
         revisions: Option<Vec<Revision>>,
     ) -> Result<Arc<ClientShards>, SqlError> {
         if revisions.is_some() {
             // The revisions may be from after a resize that the client has not seen yet.
             self.client.scan(probe()).await?;
         }
-        let one_of_several = match group {
+        let one_of_several = match statement.group {
             Some(group) if !self.is_only_shard(group).await => Some(group),
             _ => None,
         };
         let mut shards = ClientShards::new(self.client.sharded().await?);
+        shards.visible = KeyRange::prefix(statement.namespace.clone());
         if let Some(group) = one_of_several {
             let has_group =
                 |id: &ShardId| shards.shard(*id).is_ok_and(|shard| shard.group() == group);
@@ -228,6 +231,8 @@ struct ClientShards {
     revisions: Option<BTreeMap<ShardId, Revision>>,
     /// The shard to read, if not all.
     only: Option<ShardId>,
+    /// The keys of the query's namespace.
+    visible: KeyRange,
 }
 
 impl ClientShards {
@@ -237,6 +242,7 @@ impl ClientShards {
             whole: CrossShardStore::over(sharded),
             revisions: None,
             only: None,
+            visible: KeyRange::all(),
         }
     }
 
@@ -253,6 +259,10 @@ impl QueriedShards for ClientShards {
             return vec![only];
         }
         self.whole.shards().map_or_else(|| vec![ShardId::new(0)], |shards| shards.owners(range))
+    }
+
+    fn visible(&self) -> KeyRange {
+        self.visible.clone()
     }
 
     async fn snapshot(&self, range: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, ReadError> {

@@ -145,7 +145,7 @@ class Database:
     async def add(self, key: Data, delta: int = 1) -> int:
         """Add to the integer in a key atomically, and return the sum. The key keeps its TTL.
 
-        Decimal text stays text. A missing key counts as 0 and gets 64 little-endian bits.
+        A missing key counts as 0, and gets decimal text. A binary number stays binary.
         `get_number` reads both forms.
         """
         return await wait(self._handle.add(key, delta))

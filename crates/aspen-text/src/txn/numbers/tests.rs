@@ -34,35 +34,18 @@ fn a_number_keeps_the_form_that_it_has() {
     assert_eq!(changed(Some(b"7"), "min n 5"), text("5"));
     assert_eq!(changed(Some(&7_i64.to_le_bytes()), "add n -8"), binary(-1));
     assert_eq!(changed(Some(&[7]), "add n 1"), binary(8));
-    assert_eq!(changed(None, "add n 1"), binary(1));
+    assert_eq!(changed(None, "add n 1"), text("1"));
 }
 
 #[test]
 fn binary_numbers_are_signed_and_no_operand_is_dropped() {
-    assert_eq!(changed(None, "add n -5\nmax n 3"), binary(3));
-    assert_eq!(changed(None, "add n 3\nmin n -5"), binary(-5));
-    assert_eq!(changed(None, "max n -5"), binary(-5));
+    assert_eq!(changed(Some(&[0; 8]), "add n -5\nmax n 3"), binary(3));
+    assert_eq!(changed(Some(&[0; 8]), "add n 3\nmin n -5"), binary(-5));
+    assert_eq!(changed(None, "max n -5"), text("-5"));
     assert!(changed(Some(&i64::MAX.to_le_bytes()), "add n 1").unwrap_err().contains("overflow"));
     let full = vec![b'a'; VALUE_BYTES_MAX];
     assert!(changed(Some(&full), "append n b").unwrap_err().contains("VALUE_BYTES_MAX"));
     assert_eq!(changed(Some(b"a"), "append n b"), text("ab"));
-}
-
-#[test]
-fn only_a_new_table_entry_becomes_json() {
-    let five = Value::new(5_u64.to_le_bytes().to_vec()).unwrap();
-    for operation in [AtomicOperation::Add, AtomicOperation::Max, AtomicOperation::Min] {
-        let created = |key: &str| {
-            let change = fit_change(&Key::try_from(key).unwrap(), &operation(five.clone()), None);
-            change.unwrap().apply(None).unwrap()
-        };
-        for entry in ["table/t/\x02a/b\0", "app/table/t/\x15\x01", "timetable/table/t/'"] {
-            assert_eq!(created(entry).as_bytes(), b"5", "{entry:?}");
-        }
-        for plain in ["table/t", "table/t/", "table/t/seats", "table/t/00000000000000001"] {
-            assert_eq!(created(plain), five, "{plain:?}");
-        }
-    }
 }
 
 #[test]
@@ -77,8 +60,8 @@ fn what_is_no_number_is_refused() {
 #[test]
 fn a_step_finds_what_the_steps_before_it_leave() {
     assert_eq!(changed(None, "put n 40\nadd n 2"), text("42"));
-    assert_eq!(changed(Some(b"x"), "del n\nadd n 2"), binary(2));
-    assert_eq!(changed(Some(b"x"), "del --prefix n\nadd n 2\nadd n 2"), binary(4));
+    assert_eq!(changed(Some(b"x"), "del n\nadd n 2"), text("2"));
+    assert_eq!(changed(Some(b"x"), "del --prefix n\nadd n 2\nadd n 2"), text("4"));
     assert_eq!(changed(Some(b"9"), "add n 1\nadd n 1"), text("11"));
     assert!(changed(None, "put n x\nadd n 2").is_err());
 }
