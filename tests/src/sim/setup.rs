@@ -141,6 +141,7 @@ impl Setup {
         if self.checks_read_paths() {
             buggify_at("finish-late", 0.5);
         }
+        buggify_at("commit-ends-with-caller", 0.5);
         self.buggify_always.iter().for_each(|point| buggify_at(point, 1.0));
         self.force_pacing();
     }

@@ -1,4 +1,4 @@
-//! Transactions that a client may abandon midway, as if it had died.
+//! Transactions that a client may abandon midway.
 
 use std::time::Duration;
 
@@ -26,8 +26,8 @@ impl Context {
         Database::new(self.store.clone()).with_options(options).expect("the options are in range")
     }
 
-    /// Runs a transaction, or sometimes only its first part, as if the client had died: none of its
-    /// later steps happen. `None` when the outcome is unknown.
+    /// Runs a transaction, or sometimes drops it midway. A commit in flight then either goes on in
+    /// the background, or stops as if the client had died. `None` when the outcome is unknown.
     pub(super) async fn run_or_abandon<T>(&self, run: impl Future<Output = T>) -> Option<T> {
         if !self.random.one_in(ABANDON_ONE_IN) {
             return self.with_timeout(run).await;

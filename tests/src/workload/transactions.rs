@@ -29,7 +29,7 @@ const BALANCE: u64 = 100;
 /// How long one transaction with its retries may take, in milliseconds.
 const RUN_TIMEOUT_MS: u64 = 8_000;
 
-/// How long a client waits for a transaction before it abandons it.
+/// How long a client waits for a read before it abandons it.
 const ABANDON_AFTER: Duration = Duration::from_secs(30);
 
 /// The accounts, the counter and the journal.
@@ -74,12 +74,12 @@ impl Transactions {
         let amount = 1 + context.random.below(BALANCE / 2);
         let database = self.database(&context.store);
         let run = database.run_committed(|tx| self.move_money(tx, from, to, amount));
-        match runtime::timeout(ABANDON_AFTER, run).await {
-            Ok(Ok(done)) => self.acknowledged.lock().extend(done.revision),
-            Ok(Err(TransferFailure::TooLittle)) => {}
-            Ok(Err(TransferFailure::Failed(error))) => self.failed(&error)?,
+        match context.run_or_abandon(run).await {
+            Some(Ok(done)) => self.acknowledged.lock().extend(done.revision),
+            Some(Err(TransferFailure::TooLittle)) => {}
+            Some(Err(TransferFailure::Failed(error))) => self.failed(&error)?,
             // It may have been sent.
-            Err(_) => drop(self.unknown.fetch_add(1, Ordering::SeqCst)),
+            None => drop(self.unknown.fetch_add(1, Ordering::SeqCst)),
         }
         Ok(())
     }

@@ -195,6 +195,10 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         lock_ms: u64,
     ) -> Result<Results, CommitFailure> {
         let attempt = async move { self.attempt(&parts, unlogged.as_deref(), lock_ms).await };
+        // Lets a simulation drop the attempt too, as if the client had died.
+        if runtime::buggify("commit-ends-with-caller") {
+            return attempt.await;
+        }
         runtime::spawn(attempt.in_current_span()).await.unwrap_or_else(|error| {
             let failure = WriteFailure::Unavailable(format!("the commit was interrupted: {error}"));
             Err(CommitFailure::Final(WriteError::maybe_applied(failure)))
