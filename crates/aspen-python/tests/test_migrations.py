@@ -223,7 +223,7 @@ def test_two_versions_a_migration_and_a_view_survive_kills(tmp_path, python):
             return python("-c", code, ticket)
 
         def kill(role):
-            assert running[role].line() == ""
+            assert running[role].line() == "", running[role].stdout.read()
             running[role].send_signal(signal.SIGKILL)
             assert running[role].wait() in (0, -signal.SIGKILL), running[role].stdout.read()
 
