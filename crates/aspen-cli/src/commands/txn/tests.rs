@@ -41,7 +41,7 @@ async fn numbers_add_up_however_they_began() {
     assert!(printed.ends_with("get: transfers = 1 (version 1)\n"), "{printed}");
     assert_eq!(txn(&store, "\nadd balance/bob 60\nadd transfers 1").await.2, 0);
     assert_eq!(stored(&store, "balance/bob").await, b"100");
-    assert_eq!(stored(&store, "transfers").await, 2_u64.to_le_bytes());
+    assert_eq!(stored(&store, "transfers").await, b"2");
 }
 
 #[tokio::test]
