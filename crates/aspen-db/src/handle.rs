@@ -108,8 +108,8 @@ impl Aspen {
     /// prefixes needs one.
     ///
     /// Plain keys are never prefixed, so they must begin with the namespace. Other keys are
-    /// refused, and scans and watches leave them out. SQL's `kv` table and [`Aspen::client`] still
-    /// reach all keys that the ticket allows.
+    /// refused, and scans, watches and SQL leave them out. [`Aspen::client`] still reaches all keys
+    /// that the ticket allows.
     ///
     /// ```
     /// # #[tokio::main]

@@ -128,3 +128,19 @@ async fn plain_writes_leave_the_keys_of_layers_alone() -> Result<()> {
     assert_eq!(db.prefix("").all().await?, before);
     db.put([&b"timeseries/"[..], &1_u64.to_be_bytes()].concat(), "").await
 }
+
+#[tokio::test]
+async fn a_closure_can_create_the_time_series_that_it_writes() -> Result<()> {
+    for shards in [1, 4] {
+        let (db, power) =
+            (Aspen::memory_with_shards(shards).await?, Series::new("w", [("a", "1")])?);
+        let record = db.transact(async |tx| {
+            tx.prefix("").all().await?;
+            tx.time_series(&db.time_series("meters").await?).record(&power, UNIX_EPOCH, 1.0).await
+        });
+        record.await?;
+        let (meters, end) = (db.time_series("meters").await?, UNIX_EPOCH + Duration::from_secs(1));
+        assert_eq!(meters.points(&power, UNIX_EPOCH..end).await?, [(UNIX_EPOCH, 1.0)]);
+    }
+    Ok(())
+}

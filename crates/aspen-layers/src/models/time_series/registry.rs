@@ -58,9 +58,14 @@ impl SeriesRegistry {
     }
 
     async fn entry_in(&self, tx: &Transaction) -> Result<CatalogEntry, TimeSeriesError> {
-        let value = tx.get(&self.catalog.collection(&self.name)?).await?;
-        let entry = value.as_ref().map(CatalogEntry::decode).transpose()?;
-        entry.filter(|entry| entry.id == self.id).ok_or_else(|| missing(&self.name))
+        let key = self.catalog.collection(&self.name)?;
+        let entry = tx.get(&key).await?.as_ref().map(CatalogEntry::decode).transpose()?;
+        if let Some(entry) = entry.filter(|entry| entry.id == self.id) {
+            return Ok(entry);
+        }
+        // The transaction may be older than the collection.
+        tx.require_latest(&key).await?;
+        Err(missing(&self.name))
     }
 
     /// The collection's name.
