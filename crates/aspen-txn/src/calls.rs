@@ -3,15 +3,16 @@
 //! Invariant: they behave as if they had run in some order. Calls read concurrently, so that they
 //! share round trips. A call's first write, or else its end, takes the transaction's one *turn* and
 //! checks that nothing it has read was written meanwhile. If either fails, the call has written
-//! nothing. It then waits for the turn and runs again, on the stored values that it already has.
+//! nothing. It then runs again, on the stored values that it already has. So no such call has the
+//! turn while it reads, and one that nobody polls blocks nobody.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aspen_core::{InvalidRequest, Key, KeyRange, KeyValue, Span};
 use parking_lot::Mutex;
-use tokio::sync::OwnedMutexGuard;
 
+use crate::write_turn::TakenTurn;
 use crate::{Transaction, TransactionError};
 
 /// The writes since the oldest unfinished call began, each with its number.
@@ -63,7 +64,7 @@ struct CallState {
     ranges: Vec<KeyRange>,
     /// What checked reads have found in the store.
     stored: BTreeMap<Key, Option<KeyValue>>,
-    turn: Option<OwnedMutexGuard<()>>,
+    turn: Option<TakenTurn>,
     /// Whether this run counts, once that is decided.
     counts: Option<bool>,
 }
@@ -91,8 +92,8 @@ impl Call {
     fn counts(&self, tx: &Transaction, recent: &RecentWrites) -> bool {
         let mut state = self.state.lock();
         if state.counts.is_none() {
-            state.turn = state.turn.take().or_else(|| tx.inner.turn.clone().try_lock_owned().ok());
-            state.counts = Some(state.turn.is_some() && !recent.have_changed(&state));
+            state.turn = tx.inner.turn.try_take().filter(|_| !recent.have_changed(&state));
+            state.counts = Some(state.turn.is_some());
         }
         state.counts == Some(true)
     }
@@ -131,15 +132,11 @@ impl UnfinishedCall {
     }
 
     async fn restart(&self) -> Result<(), TransactionError> {
-        let held = self.call.state.lock().turn.take();
-        let turn = match held {
-            Some(turn) => turn,
-            None => self.tx.inner.turn.clone().lock_owned().await,
-        };
+        self.tx.inner.turn.given_back().await;
         let began = self.tx.inner.open()?.recent.last;
         let mut state = self.call.state.lock();
         let stored = std::mem::take(&mut state.stored);
-        *state = CallState { began, stored, turn: Some(turn), ..CallState::default() };
+        *state = CallState { began, stored, ..CallState::default() };
         Ok(())
     }
 }
@@ -165,7 +162,8 @@ impl Transaction {
     /// layer uses it for each operation that writes what depends on its reads.
     ///
     /// `body` must use the handle that it is given. It runs again if an overlapping call has
-    /// changed what it read. If this future is dropped between two writes, the transaction ends.
+    /// changed what it read. It should read before it writes, because other calls wait from its
+    /// first write on. If this future is dropped between two writes, the transaction ends.
     ///
     /// # Errors
     /// The error of `body`, or [`TransactionError::Finished`].
@@ -188,12 +186,13 @@ impl Transaction {
     }
 
     /// Like [`Transaction::atomically`], for a call that cannot run twice. Other calls wait until
-    /// the returned handle is dropped, but writes outside any call do not.
+    /// the returned handle is dropped, so keep polling this one. Writes outside any call do not wait.
     pub async fn exclusive(&self) -> Self {
         if self.call.is_some() {
             return self.clone();
         }
-        let turn = Some(self.inner.turn.clone().lock_owned().await);
+        let _next = self.inner.next_exclusive.lock().await;
+        let turn = Some(self.inner.turn.take().await);
         let state = Mutex::new(CallState { turn, counts: Some(true), ..CallState::default() });
         self.within(Arc::new(Call { is_repeatable: false, state }))
     }
@@ -202,7 +201,7 @@ impl Transaction {
     /// that reads through it never meets its own writes.
     pub async fn frozen(&self) -> Self {
         let is_between_calls = self.call.is_none() && self.frozen.is_none();
-        let _turn = if is_between_calls { Some(self.inner.turn.lock().await) } else { None };
+        let _turn = if is_between_calls { Some(self.inner.turn.take().await) } else { None };
         self.freeze()
     }
 

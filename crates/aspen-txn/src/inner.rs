@@ -10,6 +10,7 @@ use crate::calls::RecentWrites;
 use crate::read_set::ReadSet;
 use crate::stored_reads::StoredReads;
 use crate::write_set::WriteSet;
+use crate::write_turn::WriteTurn;
 
 /// The state that all clones of a transaction share.
 pub(crate) struct Inner {
@@ -20,7 +21,9 @@ pub(crate) struct Inner {
     failed_read: Mutex<Option<TransactionError>>,
     pub(crate) attachments: Attachments,
     /// Held by the call that writes; see [`crate::calls`].
-    pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) turn: WriteTurn,
+    /// Held by the next exclusive call, so that the others are not woken for every turn.
+    pub(crate) next_exclusive: tokio::sync::Mutex<()>,
 }
 
 /// The reads and writes that the commit needs.
@@ -50,7 +53,8 @@ impl Inner {
             state: Mutex::new(Some(State::default())),
             failed_read: Mutex::new(None),
             attachments: Attachments::default(),
-            turn: Arc::default(),
+            turn: WriteTurn::default(),
+            next_exclusive: tokio::sync::Mutex::default(),
         }
     }
 

@@ -80,6 +80,7 @@ mod stored_reads;
 mod transaction;
 mod turn;
 mod write_set;
+mod write_turn;
 
 pub use builder::TransactionBuilder;
 pub use cross_shard::{COMMIT_WAIT_MS_MAX, CommitOptions, CrossShardStore};

@@ -1,10 +1,11 @@
 //! Reads and writes of documents by their ids.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use aspen_core::runtime::boxed;
 use aspen_txn::Transaction;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, WeakShared};
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -14,8 +15,16 @@ use super::opened::{Condition, DocumentWrite, is_outdated};
 use super::{Collection, Document, DocumentError, DocumentId, Patch};
 use crate::index::Reader;
 
+/// The last write of [`Collection::modify`] for each id.
 #[derive(Default)]
-struct DocumentLocks(Mutex<BTreeMap<String, Arc<futures_util::lock::Mutex<()>>>>);
+struct Modifications(Mutex<BTreeMap<String, Modification>>);
+
+#[derive(Clone, Default)]
+struct Modification {
+    number: u64,
+    /// Whoever waits for it polls it, because its caller may not be polled meanwhile.
+    write: Option<WeakShared<BoxFuture<'static, Result<bool, DocumentError>>>>,
+}
 
 impl Collection {
     /// Inserts a document with a generated id, which sorts after older ones.
@@ -156,13 +165,26 @@ impl Collection {
         id: &DocumentId,
         change: impl FnOnce(Document) -> Result<(Value, T), E>,
     ) -> Result<Option<T>, E> {
-        let locks = tx.attachment::<DocumentLocks>();
-        let lock = locks.0.lock().entry(id.to_string()).or_default().clone();
-        let _alone = lock.lock().await;
-        let Some(old) = self.get(tx, id).await? else { return Ok(None) };
-        let (new, result) = change(old.clone())?;
-        // An overlapping put or delete does not depend on the document, so it counts as the later.
-        self.replace_unchanged(tx, &old, &new).await?;
+        let (modifications, name) = (tx.attachment::<Modifications>(), id.to_string());
+        let (write, result) = loop {
+            let before = modifications.0.lock().get(&name).cloned().unwrap_or_default();
+            if let Some(write) = before.write.and_then(|write| write.upgrade()) {
+                let _ = write.await;
+            }
+            let Some(old) = self.get(tx, id).await? else { return Ok(None) };
+            let mut all = modifications.0.lock();
+            let last = all.entry(name.clone()).or_default();
+            if last.number == before.number {
+                let ((new, result), this, tx) = (change(old.clone())?, self.clone(), tx.clone());
+                // An overlapping put or delete does not depend on the document, so it counts as the
+                // later.
+                let write = async move { this.replace_unchanged(&tx, &old, &new).await };
+                let write = write.boxed().shared();
+                *last = Modification { number: before.number + 1, write: write.downgrade() };
+                break (write, result);
+            }
+        };
+        write.await?;
         Ok(Some(result))
     }
 

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
+use std::time::Duration;
 
 use aspen_core::{KeyRange, Value};
 use aspen_layers::document::{Collection, CollectionOptions, DocumentError, DocumentIndex, Patch};
 use aspen_layers::number::{add_to_key, integer_in};
 use aspen_layers::query::{Query, field};
 use aspen_txn::{Database, RangeQuery, Transaction};
-use futures_util::TryStreamExt;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, maybe_done, try_join_all};
+use futures_util::{FutureExt, TryStreamExt};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use serde_json::json;
@@ -79,18 +80,21 @@ impl Model {
         }
     }
 
-    /// Returns the state after each order of the calls that explains their results.
-    fn orders(&self, calls: &[(Call, String)]) -> Vec<Self> {
+    /// Returns the state after each order of the calls that explains their results. A dropped patch
+    /// may have been finished by the next one; any other dropped call has no effect.
+    fn orders(&self, calls: &[(Call, Option<String>)]) -> Vec<Self> {
         let after = |first: usize| {
             let (mut model, mut rest) = (self.clone(), calls.to_vec());
             let (call, result) = rest.remove(first);
-            if model.apply(call) == result { model.orders(&rest) } else { Vec::new() }
+            let expected = model.apply(call);
+            match result {
+                Some(result) if result == expected => model.orders(&rest),
+                None if matches!(call, Call::SetState(..)) => model.orders(&rest),
+                _ => Vec::new(),
+            }
         };
-        if calls.is_empty() {
-            vec![self.clone()]
-        } else {
-            (0..calls.len()).flat_map(after).collect()
-        }
+        let is_complete = calls.iter().all(|(_, result)| result.is_none());
+        (0..calls.len()).flat_map(after).chain(is_complete.then(|| self.clone())).collect()
     }
 }
 
@@ -139,7 +143,7 @@ async fn make(tx: &Transaction, users: &Collection, call: Call) -> String {
 }
 
 /// Returns `None` if the call was dropped.
-async fn make_timed(tx: &Transaction, users: &Collection, timed: Timed) -> Option<(Call, String)> {
+async fn make_timed(tx: &Transaction, users: &Collection, timed: Timed) -> Option<String> {
     let (call, yields, mut polls_left) = timed;
     for _ in 0..yields {
         tokio::task::yield_now().await;
@@ -150,7 +154,7 @@ async fn make_timed(tx: &Transaction, users: &Collection, timed: Timed) -> Optio
             return Poll::Ready(None);
         }
         polls_left = polls_left.map(|polls| polls - 1);
-        running.as_mut().poll(context).map(|result| Some((call, result)))
+        running.as_mut().poll(context).map(Some)
     })
     .await
 }
@@ -198,7 +202,11 @@ async fn compare(database: Database, transactions: &[Vec<Round>]) {
             let possible = match round {
                 Round::Together(calls) => {
                     let results = join_all(calls.iter().map(|it| make_timed(&tx, &users, *it)));
-                    model.orders(&results.await.into_iter().flatten().collect::<Vec<_>>())
+                    model.orders(
+                        &std::iter::zip(calls, results.await)
+                            .map(|(it, result)| (it.0, result))
+                            .collect::<Vec<_>>(),
+                    )
                 }
                 Round::Move => {
                     move_counters(&tx).await;
@@ -271,5 +279,30 @@ async fn a_transaction_that_is_older_than_an_index_runs_again() {
         });
         run.await.unwrap();
         assert_eq!(attempts, 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_nobody_polls_blocks_nobody() {
+    for (database, polls) in (0..12).flat_map(|polls| yielding_databases().map(|it| (it, polls))) {
+        let (users, name) = (collection(&database, indexed()).await, id("a"));
+        let user = json!({"email": 1, "state": 0});
+        database.run(async |tx| users.insert(&tx, &name, &user).await).await.unwrap();
+        let tx = database.begin();
+        let raise = || {
+            users.modify(&tx, &name, |old| {
+                let mut user = old.value()?;
+                user["state"] = json!(user["state"].as_u64().unwrap() + 1);
+                Ok::<_, DocumentError>((user, ()))
+            })
+        };
+        let mut parked = pin!(maybe_done(try_join_all([raise(), raise()])));
+        for _ in 0..polls {
+            parked.as_mut().now_or_never();
+        }
+        aspen_core::runtime::timeout(Duration::from_secs(1), raise()).await.unwrap().unwrap();
+        parked.as_mut().await;
+        parked.take_output().unwrap().unwrap();
+        assert_eq!(users.get(&tx, &name).await.unwrap().unwrap().value().unwrap()["state"], 3);
     }
 }

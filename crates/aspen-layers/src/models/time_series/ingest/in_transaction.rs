@@ -3,8 +3,8 @@
 use std::mem::DropGuard;
 
 use aspen_core::InvalidRequest;
-use aspen_core::runtime::boxed;
-use aspen_txn::Transaction;
+use aspen_core::runtime::{self, boxed};
+use aspen_txn::{Transaction, TransactionError};
 
 use super::{DROPPED_ATTEMPTS_MAX, IngestFailure, Ingested, dropped_repeatedly, write};
 use crate::time_series::batch::SeriesPoints;
@@ -24,12 +24,26 @@ impl TimeSeries {
         tx: &Transaction,
         batch: PointBatch,
     ) -> Result<Ingested, TimeSeriesError> {
-        // Blocks must not be committed without their roll-ups.
         let unfinished = DropGuard::new(tx, Transaction::end);
-        let (tx, mut ingested) = (&tx.exclusive().await, Ingested::default());
+        // Other calls wait for this one, so it must go on even if its caller is not polled.
+        let (collection, own) = (self.clone(), tx.clone());
+        let task = runtime::spawn(async move { collection.write_all_in(&own, batch).await });
+        let ingested = task.await.map_err(|_| TransactionError::Finished)??;
+        DropGuard::dismiss(unfinished);
+        Ok(ingested)
+    }
+
+    async fn write_all_in(
+        &self,
+        tx: &Transaction,
+        batch: PointBatch,
+    ) -> Result<Ingested, TimeSeriesError> {
         let (series, points): (Vec<Series>, Vec<SeriesPoints>) = batch.series.into_iter().unzip();
         // Outside the transaction, so that it need not involve the registry's shard.
         let ids = self.registry.look_up(&series).await?;
+        let (tx, mut ingested) = (&tx.exclusive().await, Ingested::default());
+        // Blocks must not be committed without their roll-ups.
+        let unfinished = DropGuard::new(tx, Transaction::end);
         for ((series, id), points) in series.iter().zip(ids).zip(points) {
             ingested.points += self.write_in(tx, series, id, points.sorted()).await?;
         }
