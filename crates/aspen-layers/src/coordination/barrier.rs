@@ -32,7 +32,7 @@ impl Barrier {
     pub async fn hold(&self) -> Result<Guard, CoordinationError> {
         let lease = HeldLease::grant(&self.keyspace).await?;
         let place = self.keyspace.take_turn(&lease, HOLDERS, Value::default(), &[]).await?;
-        Ok(Guard::new(lease, place.revision))
+        Ok(Guard::new(lease, place.key, place.revision))
     }
 
     /// Waits until nobody holds the barrier. Returns immediately if it is already open.

@@ -52,7 +52,7 @@ impl Election {
     pub async fn campaign(&self, value: Value) -> Result<Leadership, CoordinationError> {
         let lease = HeldLease::grant(&self.keyspace).await?;
         let place = self.keyspace.take_turn(&lease, CANDIDATES, value, &[CANDIDATES]).await?;
-        let guard = Guard::new(lease, place.revision);
+        let guard = Guard::new(lease, place.key.clone(), place.revision);
         Ok(Leadership { keyspace: self.keyspace.clone(), key: place.key, guard })
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{LeaseId, Revision};
+use aspen_core::{Key, LeaseId, Revision};
 
 use super::held_lease::HeldLease;
 use super::{CoordinationError, FencingToken};
@@ -20,7 +20,8 @@ pub struct Guard {
 }
 
 impl Guard {
-    pub(super) fn new(lease: HeldLease, since: Revision) -> Self {
+    pub(super) fn new(lease: HeldLease, key: Key, since: Revision) -> Self {
+        lease.hold(key);
         Self { lease, token: FencingToken::new(since) }
     }
 

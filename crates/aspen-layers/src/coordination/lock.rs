@@ -50,7 +50,7 @@ impl Lock {
         let identity = self.keyspace.coordinator.identity.clone();
         let joined = self.keyspace.try_join(QUEUE, identity, lease.id(), &[QUEUE]);
         match lease.while_held(joined).await? {
-            Some(place) => Ok(Some(Guard::new(lease, place.revision))),
+            Some(place) => Ok(Some(Guard::new(lease, place.key, place.revision))),
             None => Ok(None),
         }
     }
@@ -65,7 +65,7 @@ impl Lock {
         let lease = HeldLease::grant(&self.keyspace).await?;
         let identity = self.keyspace.coordinator.identity.clone();
         let place = self.keyspace.take_turn(&lease, QUEUE, identity, &[QUEUE]).await?;
-        Ok(Guard::new(lease, place.revision))
+        Ok(Guard::new(lease, place.key, place.revision))
     }
 
     /// [`Lock::lock`] with a timeout.

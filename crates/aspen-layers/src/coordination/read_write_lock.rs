@@ -87,14 +87,14 @@ impl ReadWriteLock {
     async fn take(&self, (kind, before): LockMode) -> Result<Guard, CoordinationError> {
         let lease = HeldLease::grant(&self.keyspace).await?;
         let place = self.keyspace.take_turn(&lease, kind, self.identity(), before).await?;
-        Ok(Guard::new(lease, place.revision))
+        Ok(Guard::new(lease, place.key, place.revision))
     }
 
     async fn try_take(&self, (kind, before): LockMode) -> Result<Option<Guard>, CoordinationError> {
         let lease = HeldLease::grant(&self.keyspace).await?;
         let joined = self.keyspace.try_join(kind, self.identity(), lease.id(), before);
         let place = lease.while_held(joined).await?;
-        Ok(place.map(|place| Guard::new(lease, place.revision)))
+        Ok(place.map(|place| Guard::new(lease, place.key, place.revision)))
     }
 
     fn identity(&self) -> Value {

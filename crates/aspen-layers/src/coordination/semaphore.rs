@@ -62,7 +62,7 @@ impl Semaphore {
         self.validate(permits)?;
         let lease = HeldLease::grant(&self.keyspace).await?;
         let since = lease.while_held(self.wait_for(permits, &lease)).await?;
-        Ok(Guard::new(lease, since))
+        Ok(self.guard(lease, since))
     }
 
     /// [`Semaphore::acquire_many`] with a timeout.
@@ -85,9 +85,18 @@ impl Semaphore {
         self.validate(permits)?;
         let lease = HeldLease::grant(&self.keyspace).await?;
         match lease.while_held(self.attempt(permits, &lease, None)).await? {
-            Attempt::Break(since) => Ok(Some(Guard::new(lease, since))),
+            Attempt::Break(since) => Ok(Some(self.guard(lease, since))),
             Attempt::Continue(_) => Ok(None),
         }
+    }
+
+    fn holder_key(&self, lease: &HeldLease) -> Key {
+        self.keyspace.key(&[&[HOLDERS], &lease.id().get().to_be_bytes()])
+    }
+
+    fn guard(&self, lease: HeldLease, since: Revision) -> Guard {
+        let key = self.holder_key(&lease);
+        Guard::new(lease, key, since)
     }
 
     fn validate(&self, permits: u32) -> Result<(), InvalidRequest> {
@@ -136,7 +145,7 @@ impl Semaphore {
         lease: &HeldLease,
         place: Option<&QueuePlace>,
     ) -> Result<Attempt, CoordinationError> {
-        let holder = self.keyspace.key(&[&[HOLDERS], &lease.id().get().to_be_bytes()]);
+        let holder = self.holder_key(lease);
         let run = self.keyspace.coordinator.database.run_committed(async |tx| {
             self.check_total(&tx).await?;
             let first = self.first_waiter(&tx).await?;
