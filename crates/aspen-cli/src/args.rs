@@ -244,7 +244,7 @@ impl Cli {
             Command::Locks | Command::Elections | Command::Operations => true,
             Command::Serve(_) | Command::Ui(_) => true,
             Command::Kv { etcd: false, command: KvCommand::Del(args) } => {
-                args.prefix.is_some() || args.range.is_some()
+                args.prefix.is_some() || args.range.is_some() || args.all
             }
             Command::Watch(args) => args.table.is_some() || args.collection.is_some(),
             Command::Import(ImportArgs { collection, .. })

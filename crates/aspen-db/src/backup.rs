@@ -65,11 +65,7 @@ impl Aspen {
     pub async fn backup_with_report(&self, path: impl AsRef<Path>) -> Result<BackupReport> {
         let path = path.as_ref();
         require_object(path)?;
-        if !self.database().prefix().as_bytes().is_empty() {
-            return Err(Error::invalid(
-                "a backup covers the whole database; take it through a handle without a namespace",
-            ));
-        }
+        self.refuse_in_namespace("a backup")?;
         let request = BackupRequest::new(BackupTarget::File(locate(path).await?));
         let store = StoreShards::of_cluster(self.if_open()?.client()).await?;
         match request.run(&store).await {

@@ -88,9 +88,9 @@ impl Aspen {
     /// Issues a ticket with which other processes can connect, or join as nodes.
     ///
     /// # Errors
-    /// If this handle has fewer rights, or its embedded node does not listen.
+    /// If this handle has fewer rights or a namespace, or its embedded node does not listen.
     pub async fn ticket(&self, rights: Rights) -> Result<String> {
-        self.if_open()?;
+        self.if_open()?.refuse_in_namespace("a ticket")?;
         #[cfg(feature = "node")]
         if self.shared.node.as_ref().is_some_and(|node| node.is_offline) {
             let message = "this database has no network; open it with `Builder::listen`";
@@ -196,6 +196,15 @@ impl Aspen {
             return Err(Error::invalid("the database is closed"));
         }
         Ok(self)
+    }
+
+    /// For what cannot be limited to a namespace.
+    pub(crate) fn refuse_in_namespace(&self, what: &str) -> Result<()> {
+        self.database().prefix().as_bytes().is_empty().ok_or_else(|| {
+            Error::invalid(format!(
+                "{what} covers the whole database; ask for it through a handle without a namespace"
+            ))
+        })
     }
 
     /// Converts a plain key, which must lie in this handle's namespace.

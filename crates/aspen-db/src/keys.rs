@@ -85,9 +85,7 @@ impl Aspen {
     }
 
     pub(crate) fn plain_deletion(&self, prefix: &[u8]) -> Result<PlainDeletion> {
-        let deletion = PlainDeletion::new(&self.layers.namespace, prefix_range(prefix))?;
-        self.database().prefix().check_range(&prefix_range(prefix))?;
-        Ok(deletion)
+        Ok(PlainDeletion::new(&self.layers.namespace, prefix_range(prefix))?)
     }
 
     /// Reads the keys in a range, such as `"a".."m"`, with their values.

@@ -9,8 +9,8 @@ use crate::scan::Source;
 use crate::{Aspen, KeyBounds, Result, Scan};
 
 impl Aspen {
-    /// Takes a snapshot of everything that this handle may read, in any namespace. It includes
-    /// every write that was acknowledged before the call.
+    /// Takes a snapshot of everything that this handle may read. It includes every write that
+    /// was acknowledged before the call.
     ///
     /// On several shards, taking it may briefly delay writers. Reading from it never does.
     ///

@@ -83,6 +83,7 @@ test("a range delete leaves tables, unless it clears their namespace", async () 
   await api.fails("400 invalid", "POST commit", { tokens: [], writes });
   await api.fails("400 invalid", "POST txn", { else: writes });
   await api.fails("400 invalid", "DELETE range?prefix=shop/");
+  await api.fails("400 invalid", "DELETE range?namespace=shop/&prefix=other/");
   await api.ok(`GET ${entry}`);
   assert.equal((await api.ok(`DELETE ${range}`)).deleted, 1);
 });

@@ -11,6 +11,7 @@ use aspen_core::{
     Consistency, InvalidRequest, Key, KeyRange, KeyValueStore, Operation, Projection,
     READ_KEYS_MAX, ReadError, ReadRequest, SCAN_RESULTS_MAX, ScanRequest, WriteCommand,
 };
+use aspen_txn::Prefix;
 use bytes::Bytes;
 
 pub use self::layer_key::check_plain_write;
@@ -33,7 +34,7 @@ impl PlainDeletion {
     /// Splits a range for a caller in `namespace`.
     ///
     /// # Errors
-    /// If the prefix or the lower bound is empty.
+    /// If the prefix or the lower bound is empty, or the range reaches outside the namespace.
     pub fn new(namespace: &Namespace, mut range: KeyRange) -> Result<Self, InvalidRequest> {
         if range.start.is_empty() {
             return Err(InvalidRequest::new(
@@ -41,6 +42,7 @@ impl PlainDeletion {
                  variable; `aspen kv del --all` removes every key",
             ));
         }
+        require_within(namespace, &range)?;
         let (mut deleted, mut spared) = (Vec::new(), Vec::new());
         let own = KeyRange::prefix(namespace.join(""));
         if range != own && own.contains(&range.start) {
@@ -121,6 +123,7 @@ impl PlainDeletion {
     ) -> Result<(), ReadError> {
         for operation in transaction.success.iter().chain(&transaction.failure) {
             if let Operation::DeleteRange { range } = operation {
+                require_within(namespace, range)?;
                 check_range(store, namespace, range).await?;
             }
         }
@@ -133,6 +136,10 @@ impl PlainDeletion {
         }
         Ok(())
     }
+}
+
+fn require_within(namespace: &Namespace, range: &KeyRange) -> Result<(), InvalidRequest> {
+    Prefix::new(namespace.join("")).check_range(range)
 }
 
 /// Refuses a range that holds a layer's keys, unless it is the namespace and they are its own.

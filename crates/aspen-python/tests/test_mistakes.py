@@ -119,6 +119,19 @@ async def test_other_tasks_may_write():
         assert await db.get_number("writes") == 2
 
 
+async def test_a_write_that_is_still_running_fails_the_transaction():
+    async def body(tx):
+        started.append(tx.collection(items).insert({}))
+        started[0].send(None)
+
+    async with aio.memory() as db:
+        items, started = await db.collection("items"), []
+        with pytest.raises(InvalidError, match="`insert` was still running"):
+            await db.transact(body)
+        started[0].close()
+        assert await items.count() == 0
+
+
 async def test_a_write_without_await_fails_the_transaction():
     async def body(tx, write):
         tx.put("a", "1")

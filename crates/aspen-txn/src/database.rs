@@ -58,11 +58,11 @@ impl Database {
         Ok(Self { options, ..self.clone() })
     }
 
-    /// Returns a handle whose transactions refuse all keys that do not start with this handle's
-    /// prefix followed by `more`. Keys are not changed.
+    /// Returns a handle whose transactions and snapshots refuse all keys that do not start with
+    /// this handle's prefix followed by `more`. Keys are not changed.
     #[must_use]
     pub fn within(&self, more: &[u8]) -> Self {
-        Self { prefix: Prefix([&self.prefix.0[..], more].concat().into()), ..self.clone() }
+        Self { prefix: Prefix::new([self.prefix.as_bytes(), more].concat().into()), ..self.clone() }
     }
 
     /// Returns the prefix from [`Database::within`].
@@ -93,7 +93,7 @@ impl Database {
     /// # Errors
     /// See [`Database::snapshot_of`].
     pub async fn snapshot(&self) -> Result<Snapshot, TransactionError> {
-        Snapshot::newest_of_keys(self.store.clone(), None).await
+        Ok(Snapshot::newest_of_keys(self.store.clone(), None).await?.confined_to(&self.prefix))
     }
 
     /// Takes a snapshot of a range. If the store has multiple shards, only those that may hold keys
@@ -107,7 +107,7 @@ impl Database {
     /// # Errors
     /// Fails if the latest revisions cannot be read.
     pub async fn snapshot_of(&self, range: &KeyRange) -> Result<Snapshot, TransactionError> {
-        Snapshot::newest(self.store.clone(), range).await
+        Ok(Snapshot::newest(self.store.clone(), range).await?.confined_to(&self.prefix))
     }
 
     /// Takes one snapshot of several ranges; see [`Database::snapshot_of`].
@@ -118,7 +118,9 @@ impl Database {
         &self,
         ranges: Vec<KeyRange>,
     ) -> Result<Snapshot, TransactionError> {
-        Snapshot::newest_of_keys(self.store.clone(), Some(ranges.into_iter().collect())).await
+        Ok(Snapshot::newest_of_keys(self.store.clone(), Some(ranges.into_iter().collect()))
+            .await?
+            .confined_to(&self.prefix))
     }
 
     /// Takes a snapshot at the latest revision and pins it, so that it stays readable for the
@@ -141,7 +143,7 @@ impl Database {
         pins: Arc<dyn Pins>,
         range: &KeyRange,
     ) -> Result<Snapshot, TransactionError> {
-        Snapshot::pinned(self.store.clone(), pins, range).await
+        Ok(Snapshot::pinned(self.store.clone(), pins, range).await?.confined_to(&self.prefix))
     }
 
     /// Takes a pinned snapshot at the revision of a transaction or of another snapshot. The
@@ -156,7 +158,9 @@ impl Database {
         revision: impl Into<Position>,
     ) -> Result<Snapshot, TransactionError> {
         let all = KeyRange::all().into();
-        Snapshot::pinned_at(self.store.clone(), pins, Some(revision.into()), all).await
+        Ok(Snapshot::pinned_at(self.store.clone(), pins, Some(revision.into()), all)
+            .await?
+            .confined_to(&self.prefix))
     }
 
     /// Returns a snapshot at the revision of a transaction or of another snapshot. Pass a single
@@ -171,6 +175,6 @@ impl Database {
     /// Returns a snapshot of `range` that was taken earlier, as for the next page of a cursor.
     #[doc(hidden)]
     pub fn resume_snapshot(&self, position: Position, range: KeyRange) -> Snapshot {
-        Snapshot::at(self.store.clone(), position, range.into())
+        Snapshot::at(self.store.clone(), position, range.into()).confined_to(&self.prefix)
     }
 }

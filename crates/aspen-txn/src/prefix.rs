@@ -1,13 +1,18 @@
-//! The prefix to which a database's transactions are confined.
+//! The prefix to which a database's transactions and snapshots are confined.
 
 use aspen_core::{InvalidRequest, Key, KeyRange};
 use bytes::Bytes;
 
 /// The keys that a [`crate::Database`] may read and write. The default allows all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Prefix(pub(crate) Bytes);
+pub struct Prefix(Bytes);
 
 impl Prefix {
+    /// Allows the keys that start with these bytes.
+    pub fn new(bytes: Bytes) -> Self {
+        Self(bytes)
+    }
+
     /// Returns the bytes that all allowed keys start with.
     pub fn as_bytes(&self) -> &Bytes {
         &self.0

@@ -9,7 +9,6 @@ use aspen_core::{
 };
 use futures_util::stream::{self, BoxStream};
 
-use crate::TransactionError;
 use crate::error::has_lost_session;
 use crate::inner::Isolation;
 use crate::moved::{has_moved, retry_moved};
@@ -17,6 +16,7 @@ use crate::pin::Pin;
 use crate::range_query::{RangePage, RangeQuery};
 use crate::shard_access::{SOLE_SHARD, ShardAccess};
 use crate::stored_reads::StoredReads;
+use crate::{Prefix, TransactionError};
 
 /// A view of the store at one revision, for reads that exceed the time limit of a transaction.
 ///
@@ -44,6 +44,7 @@ pub struct Snapshot {
     revision: Position,
     /// The pin that keeps the revision readable, if any.
     pin: Option<Arc<Pin>>,
+    prefix: Prefix,
 }
 
 impl Snapshot {
@@ -62,7 +63,11 @@ impl Snapshot {
 
     fn new(store: Arc<dyn KeyValueStore>, revision: Position, cut: ConsistentCut) -> Self {
         let stored = Arc::new(StoredReads::at(store, revision.clone(), cut));
-        Self { stored, revision, pin: None }
+        Self { stored, revision, pin: None, prefix: Prefix::default() }
+    }
+
+    pub(crate) fn confined_to(self, prefix: &Prefix) -> Self {
+        Self { prefix: prefix.clone(), ..self }
     }
 
     /// Takes the newest state of a range.
@@ -215,6 +220,7 @@ impl Snapshot {
     /// See [`Snapshot::get`]. Also fails if the request exceeds `READ_KEYS_MAX` or
     /// `READ_BYTES_MAX`; the error names the limit.
     pub async fn get_many(&self, keys: &[Key]) -> Result<Vec<Option<KeyValue>>, TransactionError> {
+        keys.iter().try_for_each(|key| self.prefix.check_key(key))?;
         self.stored.values(keys.to_vec(), Isolation::Snapshot).await
     }
 
@@ -255,6 +261,7 @@ impl Snapshot {
     /// See [`Snapshot::get`].
     #[doc(hidden)]
     pub async fn scan(&self, request: ScanRequest) -> Result<ScanPage, TransactionError> {
+        self.prefix.check_range(&request.range)?;
         self.stored.scan(request, Isolation::Snapshot).await
     }
 

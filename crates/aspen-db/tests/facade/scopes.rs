@@ -6,6 +6,7 @@ use aspen_db::document::{DocumentType, Query};
 use aspen_db::raw::layers::time_series::TimeSeriesLayer;
 use aspen_db::time_series::Series;
 use aspen_db::{Aspen, Error, Result};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize, DocumentType)]
@@ -59,6 +60,10 @@ async fn a_namespace_reaches_no_key_outside() -> Result<()> {
     assert_refused(bob.watch("ann/").await, cause);
     assert_refused(snapshot.get("ann/k").await, cause);
     assert_refused(bob.transact(async |tx| tx.table(&cards).put(1, &1)).await, cause);
+    let notes = ann.collection::<Note>("notes").await?;
+    assert_refused(bob.snapshot().await?.collection(&notes).get(1).await, cause);
+    assert_refused(bob.snapshot().await?.collection(&notes).count(Query::all()).await, cause);
+    assert_refused(bob.ticket(aspen_db::Rights::Read).await, "whole database");
     assert_refused(bob.backup("unwritten").await, "whole database");
     for view in ["kv", "kv_history"] {
         assert_eq!(bob.sql(format!("SELECT key FROM {view}")).await?.rows(), [["bob/k".into()]]);
@@ -142,5 +147,35 @@ async fn a_closure_can_create_the_time_series_that_it_writes() -> Result<()> {
         let (meters, end) = (db.time_series("meters").await?, UNIX_EPOCH + Duration::from_secs(1));
         assert_eq!(meters.points(&power, UNIX_EPOCH..end).await?, [(UNIX_EPOCH, 1.0)]);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_lock_is_lost_when_its_namespace_is_cleared() -> Result<()> {
+    let tenant = Aspen::memory().await?.namespace("tenant/")?;
+    let coordinator = tenant.coordinator().clone().with_ttl(Duration::from_secs(3))?;
+    let guard = coordinator.lock("nightly")?.lock().await?;
+    tenant.delete_prefix("tenant/").await?;
+    aspen_core::runtime::timeout(Duration::from_secs(60), guard.lost()).await.unwrap();
+    assert!(!guard.is_held());
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_body_of_a_loop_can_write_while_its_stream_is_not_polled() -> Result<()> {
+    let db = Aspen::memory_with_shards(2).await?;
+    let (meters, power) = (db.time_series("meters").await?, Series::new("w", [("a", "1")])?);
+    let count = db.transact(async |tx| {
+        let points = tx.time_series(&meters);
+        let appends = stream::iter(0..10).map(|_| points.append(&power, UNIX_EPOCH, 1.0));
+        let (mut appends, mut count) = (appends.buffered(4), 0);
+        while appends.try_next().await?.is_some() {
+            count = tx.add("count", 1).await?;
+        }
+        Ok(count)
+    });
+    assert_eq!(count.await?, 10);
+    let end = UNIX_EPOCH + Duration::from_secs(1);
+    assert_eq!(meters.points(&power, UNIX_EPOCH..end).await?.len(), 10);
     Ok(())
 }

@@ -41,15 +41,19 @@ class Attempt:
             self._require_finished_writes()
 
     def _require_finished_writes(self) -> None:
-        forgotten = None
+        problem = None
         for write in self.writes:
             state = inspect.getcoroutinestate(write)
-            if state != inspect.CORO_CLOSED:
-                forgotten = forgotten or write.__name__
             if state == inspect.CORO_CREATED:
+                problem = problem or f"`{write.__name__}` needs `await`"
                 write.close()
-        if forgotten:
-            raise InvalidError(f"`{forgotten}` needs `await`; the transaction wrote nothing")
+            elif state != inspect.CORO_CLOSED:
+                problem = problem or (
+                    f"`{write.__name__}` was still running when the function returned; wait for "
+                    "every write, as `asyncio.gather` does with `return_exceptions=True`"
+                )
+        if problem:
+            raise InvalidError(f"{problem}; the transaction wrote nothing")
 
 
 def must_await(write: F) -> F:

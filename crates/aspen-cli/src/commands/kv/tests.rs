@@ -217,6 +217,10 @@ async fn del_leaves_tables_unless_it_clears_their_namespace() {
     for prefix in ["table/", "app/"] {
         assert_eq!(aspen(&store, &["del", "--prefix", prefix]).await.1, 2, "{prefix}");
     }
+    for outside in [&["--prefix", "z"][..], &["--all"]] {
+        let del = [&["del", "--namespace", "app/"], outside].concat();
+        assert_eq!(aspen(&store, &del).await.1, 2, "{outside:?}");
+    }
     let clear = ["del", "--prefix", "app/", "--namespace", "app/"];
     assert_eq!(aspen(&store, &clear).await.0, "1 deleted\n");
     assert_eq!(aspen(&store, &["del", "--all"]).await.0, "1 deleted\n");

@@ -98,6 +98,13 @@ pub(crate) async fn del(
     args: DelArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
+    if args.all && namespace.is_some_and(|namespace| !namespace.join("").is_empty()) {
+        return Err(CliError::Invalid(
+            "nothing was deleted, because --all would delete every namespace; pass the namespace \
+             as --prefix, or drop --namespace and ASPEN_NAMESPACE"
+                .to_owned(),
+        ));
+    }
     let deletion = match (deletion(&args)?, namespace) {
         (WriteCommand::DeleteRange { range }, Some(namespace)) if !args.all => {
             PlainDeletion::new(namespace, range)?.command(store).await?

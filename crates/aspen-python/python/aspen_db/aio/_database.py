@@ -209,7 +209,7 @@ class Database:
 
     @acquiring
     async def snapshot(self) -> Snapshot:
-        """Take a snapshot of everything that this handle may read, in any namespace.
+        """Take a snapshot of everything that this handle may read.
 
         It includes every write that was acknowledged before the call. On several shards, taking it
         may briefly delay writers. Reading from it never does.
