@@ -10,6 +10,7 @@ from support import done, listed, transact
 
 import aspen_db
 from aspen_db import InvalidError, aio
+from aspen_db._scope import must_await
 
 OUTSIDE = "not part of the running transaction"
 
@@ -120,16 +121,22 @@ async def test_other_tasks_may_write():
 
 
 async def test_a_write_that_is_still_running_fails_the_transaction():
+    @must_await
+    async def slow():
+        await finish.wait()
+
     async def body(tx):
-        started.append(tx.collection(items).insert({}))
-        started[0].send(None)
+        tx.put("a", "1")
+        started.append(asyncio.create_task(slow()))
+        await asyncio.sleep(0)
 
     async with aio.memory() as db:
-        items, started = await db.collection("items"), []
-        with pytest.raises(InvalidError, match="`insert` was still running"):
+        finish, started = asyncio.Event(), []
+        with pytest.raises(InvalidError, match="`slow` was still running"):
             await db.transact(body)
-        started[0].close()
-        assert await items.count() == 0
+        finish.set()
+        await started[0]
+        assert await db.get("a") is None
 
 
 async def test_a_write_without_await_fails_the_transaction():
