@@ -186,7 +186,7 @@ impl Transaction {
     }
 
     /// Like [`Transaction::atomically`], for a call that cannot run twice. Other calls wait until
-    /// the returned handle is dropped, so keep polling this one. Writes outside any call do not wait.
+    /// the returned handle is dropped, so keep polling this one. Plain writes do not wait.
     pub async fn exclusive(&self) -> Self {
         if self.call.is_some() {
             return self.clone();
