@@ -2,7 +2,7 @@
 
 mod progress;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -290,18 +290,22 @@ impl StoredReads {
         {
             return self.check_age().map(|()| found);
         }
-        let mut in_flight = self.begin_read(&owners, isolation).await?;
-        let found = match shards {
-            ShardAccess::All(shards)
-                if self.allows_lease_reads && in_flight.will_be_validated(&owners) =>
-            {
-                in_flight.is_by_lease = true;
-                shards.read_at_or_by_lease(keys, &in_flight.at).await
+        loop {
+            let mut in_flight = self.begin_read(&owners, isolation)?;
+            let found = match shards {
+                ShardAccess::All(shards)
+                    if self.allows_lease_reads && in_flight.will_be_validated(&owners) =>
+                {
+                    in_flight.is_by_lease = true;
+                    shards.read_at_or_by_lease(keys.clone(), &in_flight.at).await
+                }
+                _ => shards.read_at(keys.clone(), &in_flight.at).await,
+            };
+            let found = found.map_err(|error| self.read_error(error))?;
+            if let Some(found) = self.progress.lock().end_read(in_flight, found) {
+                return Ok(found);
             }
-            _ => shards.read_at(keys, &in_flight.at).await,
-        };
-        let found = found.map_err(|error| self.read_error(error))?;
-        Ok(self.progress.lock().end_read(in_flight, found))
+        }
     }
 
     /// Reads a page of a range. The request's consistency and cursor are ignored.
@@ -311,10 +315,15 @@ impl StoredReads {
         isolation: Isolation,
     ) -> Result<ScanPage, TransactionError> {
         let shards = self.shards().await?;
-        let in_flight = self.begin_read(&self.owners(shards, &request.range)?, isolation).await?;
-        let found = shards.scan_at(request, &in_flight.at).await;
-        let found = found.map_err(|error| self.read_error(error))?;
-        Ok(self.progress.lock().end_read(in_flight, found))
+        let owners = self.owners(shards, &request.range)?;
+        loop {
+            let in_flight = self.begin_read(&owners, isolation)?;
+            let found = shards.scan_at(request.clone(), &in_flight.at).await;
+            let found = found.map_err(|error| self.read_error(error))?;
+            if let Some(page) = self.progress.lock().end_read(in_flight, found) {
+                return Ok(page);
+            }
+        }
     }
 
     /// Returns the part of its range that a scan with a limit will probably need, if it is the
@@ -333,8 +342,9 @@ impl StoredReads {
         Ok(extent(&request, &page))
     }
 
-    /// Begins a read of shards; waits for a running first read that sets their revisions.
-    async fn begin_read(
+    /// Begins a read of shards. It does not wait for a running first read of them, which nobody may
+    /// be polling.
+    fn begin_read(
         &self,
         owners: &[ShardId],
         isolation: Isolation,
@@ -349,18 +359,7 @@ impl StoredReads {
             let known = owners.iter().filter_map(|shard| revisions.get_key_value(shard));
             self.progress.lock().revisions.extend(known);
         }
-        // Locked in the order of the shards, so that concurrent reads cannot deadlock.
-        let is_unread =
-            |shard: &ShardId| self.progress.lock().revision(*shard, isolation).is_none();
-        let unread: BTreeSet<ShardId> = owners.iter().copied().filter(is_unread).collect();
-        let mut first_reads = Vec::new();
-        for shard in unread {
-            let lock = self.progress.lock().first_reads.entry(shard).or_default().clone();
-            let guard = lock.lock_owned().await;
-            first_reads.extend(is_unread(&shard).then_some(guard));
-            self.check_age()?;
-        }
-        Ok(self.progress.lock().begin_read(isolation, first_reads))
+        Ok(self.progress.lock().begin_read(isolation))
     }
 
     fn read_error(&self, error: ReadError) -> TransactionError {

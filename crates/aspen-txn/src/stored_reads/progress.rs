@@ -1,11 +1,10 @@
 //! The revisions that a transaction's reads have set so far.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::btree_map::Entry;
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{ReadAt, Revision, ShardId};
-use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::inner::Isolation;
 use crate::shard_access::Revisions;
@@ -20,8 +19,6 @@ pub(super) struct ReadProgress {
     /// When the first read began.
     pub(super) began: Option<Instant>,
     pub(super) requests: u32,
-    /// Held during the first read of a shard, so that concurrent reads wait for its revision.
-    pub(super) first_reads: BTreeMap<ShardId, Arc<Mutex<()>>>,
 }
 
 /// A read that has begun and not ended.
@@ -31,7 +28,6 @@ pub(super) struct ReadInFlight {
     pub(super) is_by_lease: bool,
     isolation: Isolation,
     began: Instant,
-    _first_reads: Vec<OwnedMutexGuard<()>>,
 }
 
 impl ReadInFlight {
@@ -56,30 +52,33 @@ impl ReadProgress {
         }
     }
 
-    pub(super) fn begin_read(
-        &mut self,
-        isolation: Isolation,
-        first_reads: Vec<OwnedMutexGuard<()>>,
-    ) -> ReadInFlight {
+    pub(super) fn begin_read(&mut self, isolation: Isolation) -> ReadInFlight {
         self.requests += 1;
         let known = |shard: &ShardId| Some((*shard, self.revision(*shard, isolation)?));
         let (at, began) = (self.revisions.keys().filter_map(known).collect(), runtime::now());
-        ReadInFlight { at, is_by_lease: false, isolation, began, _first_reads: first_reads }
+        ReadInFlight { at, is_by_lease: false, isolation, began }
     }
 
-    pub(super) fn end_read<T>(&mut self, in_flight: ReadInFlight, read: ReadAt<T>) -> T {
+    /// Returns `None` if the read must be repeated, because a concurrent one has ended first and
+    /// has set another revision.
+    pub(super) fn end_read<T>(&mut self, in_flight: ReadInFlight, read: ReadAt<T>) -> Option<T> {
         self.began = Some(self.began.map_or(in_flight.began, |began| began.min(in_flight.began)));
-        for (shard, revision) in read.revisions {
-            if in_flight.at.contains_key(&shard) {
-                continue;
-            }
-            self.revisions.entry(shard).or_insert(revision);
-            if in_flight.is_by_lease {
-                self.leased.insert(shard, None);
-            } else if let Some(own) = self.leased.get_mut(&shard) {
+        let first = read.revisions.iter().filter(|(shard, _)| !in_flight.at.contains_key(shard));
+        let differs = |(shard, revision): (&ShardId, &Revision)| {
+            self.revision(*shard, in_flight.isolation).is_some_and(|set| set != *revision)
+        };
+        if first.clone().any(differs) {
+            return None;
+        }
+        for (&shard, &revision) in first {
+            if let Entry::Vacant(unread) = self.revisions.entry(shard) {
+                unread.insert(revision);
+                self.leased.extend(in_flight.is_by_lease.then_some((shard, None)));
+            } else if let Some(own) = self.leased.get_mut(&shard).filter(|_| !in_flight.is_by_lease)
+            {
                 own.get_or_insert(revision);
             }
         }
-        read.found
+        Some(read.found)
     }
 }
