@@ -1,8 +1,9 @@
 //! JSON Patch and JSON Merge Patch, with limits.
 
 use aspen_core::ErrorKind;
+use json_patch::jsonptr::Pointer;
 use json_patch::{PatchErrorKind, PatchOperation};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::field::is_equal;
 use super::shape::{self, DOCUMENT_BYTES_MAX, DOCUMENT_DEPTH_MAX};
@@ -112,11 +113,37 @@ impl Patch {
     /// [`PatchError`] when an operation does not apply.
     pub fn apply(&self, mut document: Value) -> Result<Value, PatchError> {
         match self {
-            Self::Merge(patch) => json_patch::merge(&mut document, patch),
+            Self::Merge(patch) => merge(&mut document, patch),
             Self::Operations(Operations(patch)) => apply(&mut document, patch)?,
         }
         Ok(document)
     }
+}
+
+/// RFC 7386. `json_patch` would move an object's last field into the place of a removed one.
+fn merge(target: &mut Value, patch: &Value) {
+    let Value::Object(changes) = patch else { return target.clone_from(patch) };
+    let mut fields = match target.take() {
+        Value::Object(fields) => fields,
+        _ => Map::new(),
+    };
+    for (name, change) in changes {
+        if change.is_null() {
+            fields.shift_remove(name);
+        } else {
+            merge(fields.entry(name).or_insert(Value::Null), change);
+        }
+    }
+    *target = fields.into();
+}
+
+/// Makes a field the last of its object, from where `json_patch` removes it without moving others.
+fn move_to_end(document: &mut Value, field: &Pointer) -> Option<()> {
+    let (parent, name) = field.split_back()?;
+    let fields = document.pointer_mut(parent.as_str())?.as_object_mut()?;
+    let (name, value) = fields.shift_remove_entry(&*name.decoded())?;
+    fields.insert(name, value);
+    Some(())
 }
 
 /// Applies operations one by one, and checks limits before each: otherwise a few operations that
@@ -147,6 +174,15 @@ fn apply_one(document: &mut Value, operation: &PatchOperation) -> Result<(), Pat
         let found = document.pointer(test.path.as_str()).ok_or(PatchErrorKind::InvalidPointer)?;
         return is_equal(found, &test.value).then_some(()).ok_or(PatchErrorKind::TestFailed);
     }
+    match operation {
+        PatchOperation::Remove(remove) => move_to_end(document, &remove.path),
+        PatchOperation::Move(moved) if moved.from == moved.path => {
+            let found = document.pointer(moved.from.as_str());
+            return found.map(drop).ok_or(PatchErrorKind::InvalidFromPointer);
+        }
+        PatchOperation::Move(moved) => move_to_end(document, &moved.from),
+        _ => None,
+    };
     json_patch::patch(document, std::slice::from_ref(operation)).map_err(|error| error.kind)
 }
 
@@ -212,6 +248,21 @@ mod tests {
         ]));
         let patched = patch.apply(json!({"a": {"b": {"c": "foo"}}})).unwrap();
         assert_eq!(patched, json!({"a": {"b": {"d": 42, "e": 42}}}));
+    }
+
+    #[test]
+    fn the_other_fields_keep_their_order() {
+        let moved = |to: &str| json!([{"op": "move", "from": "/in/a~1", "path": to}]);
+        for (patch, expected) in [
+            (json!({"in": {"a/": null}}), r#"{"b":2,"c":3}"#),
+            (json!({"in": {"b": {"x": 1, "y": null}}}), r#"{"a/":1,"b":{"x":1},"c":3}"#),
+            (json!([{"op": "remove", "path": "/in/a~1"}]), r#"{"b":2,"c":3}"#),
+            (moved("/in/d"), r#"{"b":2,"c":3,"d":1}"#),
+            (moved("/in/a~1"), r#"{"a/":1,"b":2,"c":3}"#),
+        ] {
+            let patched = Patch::of(patch).unwrap().apply(json!({"in": {"a/": 1, "b": 2, "c": 3}}));
+            assert_eq!(patched.unwrap()["in"].to_string(), expected);
+        }
     }
 
     #[test]
