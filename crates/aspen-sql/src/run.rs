@@ -136,6 +136,8 @@ pub fn configure(connection: &Connection) -> rusqlite::Result<()> {
         SQL_CACHE_BYTES / 1024
     ))?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
+    // Otherwise a quoted name that is not a column would silently become a string.
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
     for (limit, max) in [
         (Limit::SQLITE_LIMIT_LENGTH, SQL_VALUE_BYTES_MAX),
         (Limit::SQLITE_LIMIT_SQL_LENGTH, SQL_QUERY_BYTES_MAX),

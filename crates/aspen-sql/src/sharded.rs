@@ -40,7 +40,7 @@ pub use self::named::{NamedTable, ReadSnapshot};
 pub use self::one_shard::ShardState;
 use self::pushdown::Pushdown;
 use self::session::{Failure, QuerySession, Scope};
-use self::shard_name::ShardName;
+use self::shard_name::names_shard;
 #[doc(hidden)]
 pub use self::statement::QueryAccess;
 use self::streaming::PausedQueries;
@@ -189,7 +189,7 @@ fn run<T>(
     mut attempt: impl FnMut(&Arc<QuerySession>, bool) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
     let mut pushdown = Pushdown::of(&request.query);
-    let mut has_shard_column = ShardName::in_query(&request.query) != ShardName::AliasOrColumn;
+    let mut has_shard_column = !names_shard(&request.query);
     let mut overtaken = 0;
     // The scope widens at most twice, and an optimization that is turned off stays off.
     loop {

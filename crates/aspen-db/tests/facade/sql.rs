@@ -253,3 +253,15 @@ async fn the_id_column_is_text_unless_a_field_named_id_is_a_number() {
     collection(&db, "d", Placement::Global, [(7, json!({})), (8, json!({"id": 10}))]).await;
     assert_eq!(db.sql("SELECT id FROM d WHERE id > 8").await.unwrap().rows(), [[10.into()]]);
 }
+
+#[tokio::test]
+async fn an_unknown_name_in_double_quotes_is_an_error() -> aspen_db::Result<()> {
+    for shards in [1, 2] {
+        let db = Aspen::memory_with_shards(shards).await?;
+        db.put("k", "v").await?;
+        assert_eq!(db.sql(r#"SELECT "value" FROM kv"#).await?.rows(), [["v".into()]]);
+        let error = db.sql(r#"SELECT "valeu" FROM kv"#).await.unwrap_err().to_string();
+        assert!(error.contains("no such column: \"valeu\""), "{error}");
+    }
+    Ok(())
+}

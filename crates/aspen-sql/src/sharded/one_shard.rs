@@ -13,7 +13,7 @@ use aspen_core::{
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
-use super::shard_name::ShardName;
+use super::shard_name::names_shard;
 use super::{QueriedShards, ShardedSql};
 
 /// The state machine of a shard. `aspen-storage` implements it for `dyn StateMachine`.
@@ -85,9 +85,8 @@ impl ShardedSql {
         state: &Arc<S>,
         request: SqlRequest,
     ) -> Result<SqlReply, SqlError> {
-        match (ShardName::in_query(&request.query), &result) {
-            (ShardName::AliasOrColumn, Err(SqlError::InvalidSql(_))) | (ShardName::Column, _) => {}
-            _ => return result,
+        if !matches!(result, Err(SqlError::InvalidSql(_))) || !names_shard(&request.query) {
+            return result;
         }
         self.run_on_one(OneShard::new(shard, state.clone(), None), request).await
     }

@@ -3,29 +3,10 @@
 //! It must not depend on the number of shards, although only the virtual tables have such a column.
 //! So a query that is valid without the column, because `shard` is an alias, runs without it.
 
-/// How a query uses the name `shard`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ShardName {
-    Absent,
-    /// It is the column if the query is invalid without that.
-    AliasOrColumn,
-    /// It is in double quotes, which SQLite would read as a string if there were no such column.
-    Column,
-}
-
-impl ShardName {
-    pub(super) fn in_query(query: &str) -> Self {
-        let code = without_strings_and_comments(&query.to_ascii_lowercase());
-        let mut words =
-            code.split(|character: char| !character.is_alphanumeric() && character != '_');
-        if code.contains("\"shard\"") {
-            Self::Column
-        } else if words.any(|word| word == "shard") {
-            Self::AliasOrColumn
-        } else {
-            Self::Absent
-        }
-    }
+pub(super) fn names_shard(query: &str) -> bool {
+    let code = without_strings_and_comments(&query.to_ascii_lowercase());
+    let mut words = code.split(|character: char| !character.is_alphanumeric() && character != '_');
+    words.any(|word| word == "shard")
 }
 
 fn without_strings_and_comments(mut query: &str) -> String {

@@ -4,7 +4,6 @@ use std::ffi::CString;
 use std::sync::Arc;
 
 use rusqlite::Connection;
-use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
 
 use super::cursor::NamedCursor;
@@ -28,8 +27,7 @@ pub(super) fn register(
     views.named.push(table.name.clone());
     connection.set_limit(Limit::SQLITE_LIMIT_COLUMN, columns_max)?;
     connection.set_limit(Limit::SQLITE_LIMIT_SQL_LENGTH, length_max)?;
-    // Otherwise a quoted name that is not a column would silently become a string.
-    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false).map(drop)
+    Ok(())
 }
 
 fn quote(name: &str) -> String {
