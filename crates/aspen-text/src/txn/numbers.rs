@@ -1,16 +1,20 @@
-//! `add`, `max`, `min` and `append` on values as they are stored.
+//! `add`, `max`, `min`, `append` and numeric compares on values as they are stored.
 //!
 //! The store's atomic operations take every value for an unsigned little-endian number, wrap
-//! around, and drop an append that does not fit. So the command looks at the values first. It
+//! around, and drop an append that does not fit. Its compares order bytes.
+//!
+//! So the command looks at the values first. It
 //! computes the signed result, or refuses, and sends an operation with that effect on exactly the
 //! value that was found. The transaction is rejected when a value has changed since (a read
 //! conflict), and is made anew.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aspen_core::number::is_text;
 use aspen_core::{
-    AtomicOperation, Key, KeyRange, Operation, ReadConflict, ReadReply, Revision,
-    TRANSACTION_OPERATIONS_MAX, Transaction, VALUE_BYTES_MAX, Value,
+    AtomicOperation, Compare, CompareOperator, CompareTarget, Key, KeyRange, KeyValue, Operation,
+    ReadConflict, ReadReply, Revision, TRANSACTION_OPERATIONS_MAX, Transaction, VALUE_BYTES_MAX,
+    Value,
 };
 use aspen_layers::number;
 
@@ -33,10 +37,12 @@ pub struct Fitted {
     failure_refused: Option<String>,
 }
 
-/// The keys whose numbers a transaction changes.
+/// The keys whose numbers a transaction changes or compares.
 pub fn number_keys(transaction: &Transaction) -> Vec<Key> {
     let operations = transaction.success.iter().chain(&transaction.failure);
-    let keys: BTreeSet<&Key> = operations.filter_map(|it| Some(changed_number(it)?.0)).collect();
+    let changed = operations.filter_map(|it| Some(changed_number(it)?.0));
+    let compared = transaction.compares.iter().filter(|it| bound_of(it).is_some());
+    let keys: BTreeSet<&Key> = changed.chain(compared.map(|it| &it.key)).collect();
     keys.into_iter().cloned().collect()
 }
 
@@ -54,6 +60,41 @@ fn changed_number(operation: &Operation) -> Option<(&Key, &AtomicOperation)> {
     }
 }
 
+/// The number that a compare orders a value against.
+fn bound_of(compare: &Compare) -> Option<(f64, Option<i128>)> {
+    match (&compare.target, compare.operator) {
+        (CompareTarget::Value(bound), CompareOperator::Less | CompareOperator::Greater) => {
+            number_in(bound).filter(|_| is_text(bound.as_bytes()))
+        }
+        _ => None,
+    }
+}
+
+/// A value's number, and the same as an exact integer if it is one.
+fn number_in(value: &Value) -> Option<(f64, Option<i128>)> {
+    if let Some(integer) = aspen_core::number::number(value.as_bytes()) {
+        return Some((integer as f64, Some(integer)));
+    }
+    let text = std::str::from_utf8(value.as_bytes()).ok()?.trim();
+    // Rust would also parse `inf`, and hexadecimal ids such as `12e4`.
+    let is_plain = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.'));
+    Some((text.parse().ok().filter(|_| is_plain)?, text.parse().ok()))
+}
+
+/// Decides a compare of two numbers, and returns one that has this outcome while the key is
+/// unchanged.
+fn by_value(compare: &Compare, entry: Option<&KeyValue>) -> Option<Compare> {
+    let (entry, bound) = (entry?, bound_of(compare)?);
+    let order = match (number_in(&entry.value)?, bound) {
+        ((_, Some(stored)), (_, Some(bound))) => stored.cmp(&bound),
+        ((stored, _), (bound, _)) => stored.partial_cmp(&bound)?,
+    };
+    let holds =
+        if compare.operator == CompareOperator::Less { order.is_lt() } else { order.is_gt() };
+    let operator = if holds { CompareOperator::Equal } else { CompareOperator::NotEqual };
+    Some(Compare { operator, ..Compare::mod_revision(entry.key.clone(), entry.mod_revision) })
+}
+
 impl Fitted {
     /// Fits a transaction to the values of its [`number_keys`].
     pub fn new(transaction: &Transaction, keys: &[Key], found: &ReadReply) -> Self {
@@ -65,7 +106,9 @@ impl Fitted {
         };
         let (success, success_refused) = branch(&transaction.success);
         let (failure, failure_refused) = branch(&transaction.failure);
-        let compares = transaction.compares.clone();
+        let entry = |key: &Key| found.values.get(keys.binary_search(key).ok()?)?.as_ref();
+        let decide = |it: &Compare| by_value(it, entry(&it.key)).unwrap_or_else(|| it.clone());
+        let compares: Vec<Compare> = transaction.compares.iter().map(decide).collect();
         let rest =
             transaction.read_conflicts.len() + compares.len() + success.len() + failure.len();
         let mut read_conflicts =

@@ -45,6 +45,26 @@ async fn numbers_add_up_however_they_began() {
 }
 
 #[tokio::test]
+async fn numbers_compare_by_value_and_other_values_by_bytes() {
+    let store = MemoryStore::new();
+    for (stored, compare, holds) in [
+        ("90", "> 100", false),
+        ("90", "< 100", true),
+        ("100", "< 100", false),
+        ("9.5", "< 10", true),
+        ("-2", "< -1", true),
+        ("9007199254740993", "> 9007199254740992", true),
+        (r#""\x2c\x01\0\0\0\0\0\0""#, "> 299", true),
+        ("2030-01-31", "> 2030", true),
+        ("b", "> ab", true),
+    ] {
+        assert_eq!(txn(&store, &format!("\nput n {stored}")).await.2, 0, "{stored}");
+        let code = txn(&store, &format!("value(n) {compare}\n\nput done 1")).await.2;
+        assert_eq!(code, if holds { 0 } else { 3 }, "{stored} {compare}");
+    }
+}
+
+#[tokio::test]
 async fn what_is_no_number_stays_as_it_is() {
     let store = MemoryStore::new();
     txn(&store, "\nput n many\nput m 1").await;
