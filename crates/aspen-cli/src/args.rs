@@ -246,6 +246,10 @@ impl Cli {
             Command::Kv { etcd: false, command: KvCommand::Del(args) } => {
                 args.prefix.is_some() || args.range.is_some() || args.all
             }
+            // It limits their range deletes.
+            Command::Txn { .. } | Command::Kv { etcd: false, command: KvCommand::Txn { .. } } => {
+                true
+            }
             Command::Watch(args) => args.table.is_some() || args.collection.is_some(),
             Command::Import(ImportArgs { collection, .. })
             | Command::Export(ExportArgs { collection, .. })
@@ -256,7 +260,7 @@ impl Cli {
             Some(namespace) if uses_layers => Ok(namespace.clone()),
             Some(_) => Err(InvalidRequest::new(
                 "--namespace applies to doc, index, explain, ts, lock, elect and --collection, \
-                 and to sql, queue, table, locks, elections, operations, serve, ui and \
+                 and to sql, queue, table, locks, elections, operations, serve, ui, txn and \
                  kv del --prefix; give keys in full",
             )),
             None => {

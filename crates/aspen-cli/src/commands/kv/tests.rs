@@ -265,3 +265,14 @@ async fn del_takes_more_keys_than_one_write() {
     assert_eq!(aspen(&store, &["del", "--prefix", "k"]).await, ("5 deleted\n".to_owned(), 0));
     assert_eq!(aspen(&store, &["scan", "--keys-only"]).await.0, "a\nz\n");
 }
+
+#[tokio::test]
+async fn a_transaction_deletes_no_range_outside_its_namespace() {
+    let (store, script) = (MemoryStore::new(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&script, "\ndel --prefix other/\n").unwrap();
+    aspen(&store, &["set", "other/1", "1"]).await;
+    let txn = ["txn", script.path().to_str().unwrap(), "--namespace", "app/"];
+    assert_eq!(aspen(&store, &txn).await.1, 2);
+    assert_eq!(aspen(&store, &["get", "other/1"]).await.0, "1\n");
+    assert_eq!(aspen(&store, &txn[..2]).await.1, 0);
+}
