@@ -256,7 +256,7 @@ async def test_counters_and_multi_gets(db):
     async def read(view):
         rows = table if view is db else view.table(table)
         assert await done(view.get_number("n")) == -1
-        assert await done(view.get_many(["none", "n"])) == [None, b"\xff" * 8]
+        assert await done(view.get_many(["none", "n"])) == [None, b"-1"]
         assert await done(rows.get_many([("a", 1, 2), 0], "default")) == [10, "default"]
         assert await listed(rows.prefix("a", 1)) == [(("a", 1, 2), 10)]
         assert await listed(rows.prefix("a", 2)) == await done(view.get_many([])) == []

@@ -31,7 +31,7 @@ impl StateRebuild {
         Ok(Self { _lock: files.lock(LOCK_TRIES)?, is_disputed: files.is_disputed(), files, group })
     }
 
-    /// Returns whether the state [is disputed](crate::StateMachine::is_disputed).
+    /// Returns whether the state [is disputed](crate::state::StateIntegrity::is_disputed).
     pub fn is_disputed(&self) -> bool {
         self.is_disputed
     }

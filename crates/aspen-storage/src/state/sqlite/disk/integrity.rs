@@ -35,7 +35,7 @@ pub fn check_dir(dir: &Path) -> Result<Vec<String>, StateError> {
     Ok(faults)
 }
 
-/// Returns whether the state in a directory [is disputed](crate::StateMachine::is_disputed).
+/// Returns whether a stored state [is disputed](crate::state::StateIntegrity::is_disputed).
 pub fn is_disputed(dir: &Path) -> bool {
     Files::new(dir).is_disputed()
 }
