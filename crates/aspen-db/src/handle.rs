@@ -15,6 +15,7 @@ use aspen_layers::coordination::Coordinator;
 use aspen_txn::{Database, RunOptions};
 
 use crate::keys::{to_key, to_millis};
+use crate::outer_calls::DatabaseId;
 use crate::{Error, Result};
 
 /// A handle to a database: embedded, remote or in memory.
@@ -153,7 +154,9 @@ impl Aspen {
     }
 
     fn view(shared: Arc<Shared>, namespace: Namespace, database: Database) -> Self {
+        let id = DatabaseId::of(&shared);
         let coordinator = shared.coordinator.clone().in_namespace(&namespace);
+        let coordinator = coordinator.with_caller_check(move || id.refuse_in_transaction());
         let layers = Layers {
             #[cfg(feature = "time-series")]
             time_series: aspen_layers::time_series::TimeSeriesLayer::new(&database),

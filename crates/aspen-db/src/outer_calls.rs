@@ -4,9 +4,11 @@
 
 use std::sync::Arc;
 
+use aspen_core::InvalidRequest;
 use tokio::task::futures::TaskLocalFuture;
 
-use crate::{Aspen, Error, Result, Transaction};
+use crate::handle::Shared;
+use crate::{Aspen, Result, Transaction};
 
 tokio::task_local! {
     /// The databases whose transactions' closures are running the current code.
@@ -17,9 +19,25 @@ tokio::task_local! {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DatabaseId(usize);
 
+impl DatabaseId {
+    pub(crate) fn of(shared: &Arc<Shared>) -> Self {
+        Self(Arc::as_ptr(shared).addr())
+    }
+
+    pub(crate) fn refuse_in_transaction(self) -> Result<(), InvalidRequest> {
+        let is_inside = RUNNING.try_with(|running| running.contains(&self));
+        (!is_inside.unwrap_or(false)).ok_or_else(|| {
+            InvalidRequest::new(
+                "this call is not part of the running transaction, and was not made; go through \
+                 `tx`, as in `tx.table(&table)`, or wrap the call in `tx.outside`",
+            )
+        })
+    }
+}
+
 impl Aspen {
     fn id(&self) -> DatabaseId {
-        DatabaseId(Arc::as_ptr(&self.shared).addr())
+        DatabaseId::of(&self.shared)
     }
 
     /// Calls a transaction's closure. It and its future are refused this database's handles.
@@ -33,13 +51,7 @@ impl Aspen {
     }
 
     pub(crate) fn refuse_in_transaction(&self) -> Result<()> {
-        let is_inside = RUNNING.try_with(|running| running.contains(&self.id()));
-        (!is_inside.unwrap_or(false)).ok_or_else(|| {
-            Error::invalid(
-                "this call is not part of the running transaction, and was not made; go through \
-                 `tx`, as in `tx.table(&table)`, or wrap the call in `tx.outside`",
-            )
-        })
+        Ok(self.id().refuse_in_transaction()?)
     }
 }
 

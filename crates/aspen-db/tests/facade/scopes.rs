@@ -30,6 +30,8 @@ async fn a_closure_reaches_its_database_only_through_its_transaction() -> Result
         assert_refused(stock.put(1, &1).await, cause);
         assert_refused(db.prefix("").all().await, cause);
         assert_refused(db.queue("jobs")?.send("job").await, cause);
+        assert_refused(db.coordinator().counter("n")?.add(1).await.map_err(Error::from), cause);
+        assert_refused(db.coordinator().lock("l")?.lock().await.map_err(Error::from), cause);
         assert_refused(db.transact(async |_| Ok(())).await, cause);
         assert_refused(other.transact(async |_| db.get("k").await).await, cause);
         assert_eq!(snapshot.get("k").await?, None);

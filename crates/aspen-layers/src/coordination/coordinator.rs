@@ -57,6 +57,7 @@ pub struct Coordinator {
     /// Has a receiver for each lease that is not given up yet.
     pub(super) open_leases: Arc<watch::Sender<()>>,
     pub(super) local_queues: Arc<LocalQueues>,
+    pub(super) check_caller: Arc<dyn Fn() -> Result<(), InvalidRequest> + Send + Sync>,
 }
 
 impl Coordinator {
@@ -80,6 +81,7 @@ impl Coordinator {
             identity: Value::default(),
             open_leases: Arc::new(watch::Sender::new(())),
             local_queues: Arc::default(),
+            check_caller: Arc::new(|| Ok(())),
         }
     }
 
@@ -115,6 +117,16 @@ impl Coordinator {
     /// default.
     pub fn with_identity(self, identity: Value) -> Self {
         Self { identity, ..self }
+    }
+
+    /// Sets a check that runs before a counter is used, and before anything is acquired.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_caller_check(
+        self,
+        check: impl Fn() -> Result<(), InvalidRequest> + Send + Sync + 'static,
+    ) -> Self {
+        Self { check_caller: Arc::new(check), ..self }
     }
 
     /// Waits until everything acquired through this coordinator or its clones has been released,

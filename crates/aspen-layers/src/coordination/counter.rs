@@ -33,6 +33,7 @@ impl Counter {
     /// If the sum would overflow; also see [`CoordinationError`]. If `may_have_applied` is true,
     /// the number may have been added.
     pub async fn add(&self, delta: i64) -> Result<i64, CoordinationError> {
+        (self.keyspace.coordinator.check_caller)()?;
         if delta.unsigned_abs() <= BLIND_DELTA_MAX {
             let is_small = Compare::mod_revision(self.large_mark(), Revision::ZERO);
             if let Some(sum) = add_if(&self.keyspace, Some(is_small), delta.to_le_bytes()).await? {
@@ -67,6 +68,7 @@ impl Counter {
     /// # Errors
     /// If the read fails.
     pub async fn get(&self) -> Result<i64, CoordinationError> {
+        (self.keyspace.coordinator.check_caller)()?;
         let found = self.keyspace.store().get(key(&self.keyspace)).await?;
         Ok(found.map_or(0, |entry| i64::from_le_bytes(bytes_of(&entry.value))))
     }
@@ -76,6 +78,7 @@ impl Counter {
     /// # Errors
     /// As [`Counter::add`].
     pub async fn reset(&self) -> Result<(), CoordinationError> {
+        (self.keyspace.coordinator.check_caller)()?;
         let reset = TransactionBuilder::new().delete(key(&self.keyspace)).delete(self.large_mark());
         reset.execute(&**self.keyspace.store()).await?;
         Ok(())

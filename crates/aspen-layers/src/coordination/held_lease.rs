@@ -49,6 +49,7 @@ impl HeldLease {
     /// Grants the lease, for keys of one primitive, and begins to keep it alive.
     #[boxed]
     pub(super) async fn grant(keyspace: &Keyspace) -> Result<Self, CoordinationError> {
+        (keyspace.coordinator.check_caller)()?;
         let leases = keyspace.coordinator.leases.clone();
         let ttl_ms = milliseconds(keyspace.coordinator.ttl);
         let guard = LeaseGuard::grant_for(leases.clone(), &keyspace.partition(), ttl_ms).await?;
