@@ -127,12 +127,10 @@ fn merge(target: &mut Value, patch: &Value) {
         Value::Object(fields) => fields,
         _ => Map::new(),
     };
-    for (name, change) in changes {
-        if change.is_null() {
-            fields.shift_remove(name);
-        } else {
-            merge(fields.entry(name).or_insert(Value::Null), change);
-        }
+    // In one pass, because each removal alone would shift all later fields.
+    fields.retain(|name, _| !changes.get(name).is_some_and(Value::is_null));
+    for (name, change) in changes.iter().filter(|(_, change)| !change.is_null()) {
+        merge(fields.entry(name).or_insert(Value::Null), change);
     }
     *target = fields.into();
 }
