@@ -3,10 +3,9 @@
 //! The store's atomic operations take every value for an unsigned little-endian number, wrap
 //! around, and drop an append that does not fit. Its compares order bytes.
 //!
-//! So the command looks at the values first. It
-//! computes the signed result, or refuses, and sends an operation with that effect on exactly the
-//! value that was found. The transaction is rejected when a value has changed since (a read
-//! conflict), and is made anew.
+//! So the command looks at the values first. It computes the signed result, or refuses, and sends
+//! an operation with that effect on exactly the value that was found. The transaction is rejected
+//! when a value has changed since (a read conflict), and is made anew.
 
 use std::collections::{BTreeMap, BTreeSet};
 
