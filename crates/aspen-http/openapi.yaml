@@ -976,6 +976,7 @@ paths:
                   placement: {type: string}
                   indexes: {type: array, items: {$ref: '#/components/schemas/Index'}}
                   schema: {}
+                  kinds: {$ref: '#/components/schemas/Kinds'}
         default: {$ref: '#/components/responses/Problem'}
     put:
       operationId: createCollection
@@ -988,6 +989,7 @@ paths:
               type: object
               properties:
                 schema: {description: A JSON Schema.}
+                kinds: {$ref: '#/components/schemas/Kinds'}
                 indexes: {type: array, items: {$ref: '#/components/schemas/Index'}}
                 placement:
                   type: string
@@ -1006,6 +1008,24 @@ paths:
         '200':
           description: Success.
           content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/collections/{name}/kinds:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/namespace'}
+    patch:
+      operationId: setKinds
+      summary: Declare or forget the kinds of fields, and rebuild the indexes on them
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/Kinds'}}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, required: [kinds], properties: {kinds: {$ref: '#/components/schemas/Kinds'}}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/collections/{name}/find:
@@ -2147,6 +2167,11 @@ components:
           description: The key to use in /v1/commit.
         mod_revision: {$ref: '#/components/schemas/Revision'}
         token: {$ref: '#/components/schemas/Token'}
+    Kinds:
+      type: object
+      description: The kinds of fields, by their paths. Null forgets one.
+      additionalProperties:
+        enum: [timestamp, local-datetime, datetime, date, time, duration, decimal, float32, uuid, list, null]
     Index:
       type: object
       required: [name, fields]

@@ -61,6 +61,8 @@ pub mod pacing;
 pub mod replication;
 pub mod request;
 pub mod turn;
+#[doc(hidden)]
+pub mod values;
 
 #[doc(hidden)]
 pub mod etcd;

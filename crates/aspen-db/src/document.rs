@@ -36,13 +36,15 @@ mod management;
 mod queries;
 
 use std::fmt;
+use std::sync::Arc;
 
 use aspen_layers::document::{self as layer, CollectionOptions, Collections, TypedCollection};
-use aspen_layers::index::{IndexState, Reader};
+use aspen_layers::index::Reader;
 use futures_util::{Stream, TryStreamExt, future, stream};
 
+pub use aspen_layers::FieldKind;
 pub use aspen_layers::document::{
-    BulkProgress, DocumentError, DocumentId, DocumentIndex, Json, Patch, filter,
+    BulkProgress, DocumentError, DocumentId, DocumentIndex, Json, Model, Patch, filter,
 };
 pub use aspen_layers::index::Placement;
 pub use aspen_layers::query::{Cursor, Explanation, Field, Predicate, Query, field};
@@ -59,15 +61,26 @@ mod document_type {
 use crate::{Aspen, Error, Items, Result, Snapshot, Transaction};
 
 impl Aspen {
-    /// Opens a collection of documents, creating it if needed. Indexes that `T` declares and the
-    /// collection lacks are built before this returns; other indexes are kept.
+    /// Opens a collection of documents, creating it if needed. It learns the kinds of `T`'s fields.
+    /// Indexes that `T` declares, or whose meaning those kinds change, are built or replaced before
+    /// this returns; other indexes are kept.
     ///
     /// # Errors
-    /// If the collection has an index with the same name and another definition, or existing
-    /// documents violate a new unique index.
+    /// If a field has another kind in the collection, an index names a field that `T` lacks, or
+    /// existing documents violate a unique index.
     pub async fn collection<T: DocumentType>(&self, name: &str) -> Result<Collection<T>> {
-        let stored = self.open_collection(name, T::options(), T::indexes()).await?;
-        Ok(Collection { documents: TypedCollection::new(stored), db: self.clone() })
+        self.typed_collection(name, T::options()).await
+    }
+
+    async fn typed_collection<T: DocumentType>(
+        &self,
+        name: &str,
+        options: CollectionOptions,
+    ) -> Result<Collection<T>> {
+        let model = Arc::new(T::model());
+        let options = CollectionOptions { indexes: T::indexes(), ..options };
+        let stored = self.collection_for_model(name, options, Some(model.clone())).await?;
+        Ok(Collection { documents: TypedCollection::with_model(stored, model), db: self.clone() })
     }
 
     /// Like [`Aspen::collection`], for documents without a Rust type. Keep a handle alive while you
@@ -77,38 +90,28 @@ impl Aspen {
         name: &str,
         options: CollectionOptions,
     ) -> Result<layer::Collection> {
-        let indexes = options.indexes.clone();
-        self.open_collection(name, options, indexes).await
+        self.collection_for_model(name, options, None).await
     }
 
-    async fn open_collection(
+    /// Opens a collection and declares a model to it. The result does not have that model.
+    #[doc(hidden)]
+    pub async fn collection_for_model(
         &self,
         name: &str,
         options: CollectionOptions,
-        indexes: Vec<DocumentIndex>,
+        model: Option<Arc<Model>>,
     ) -> Result<layer::Collection> {
-        let collections = Collections::in_namespace(&self.layers.namespace);
-        let database = self.unless_closed()?.database();
+        let collections =
+            Collections::in_namespace(&self.layers.namespace).with_model(model.clone());
+        let (database, indexes) = (self.unless_closed()?.database(), options.indexes.clone());
         let path = collections.resolve(database, [name]).await?;
         let stored = collections.create_or_open(database, path, options).await?;
-        let existing = stored.indexes().await?;
-        for index in indexes {
-            match existing.iter().find(|(other, _)| other.name == index.name) {
-                Some((other, _)) if *other != index => return Err(redefined(name, &index)),
-                Some((_, IndexState::Readable)) => continue,
-                _ => stored.create_index(index, |_| {}).await?,
-            };
-        }
+        model
+            .map_or_else(|| stored.clone(), |model| stored.with_model(model))
+            .declare(&indexes)
+            .await?;
         Ok(stored)
     }
-}
-
-fn redefined(collection: &str, index: &DocumentIndex) -> Error {
-    Error::invalid(format!(
-        "collection {collection:?} already has an index {:?} with a different definition; drop it \
-         with `aspen index drop`, or give the new index another name",
-        index.name
-    ))
 }
 
 impl Transaction {
@@ -128,7 +131,7 @@ impl Snapshot {
 /// A collection of documents of type `T`. Each method is a transaction of its own. Cheap to clone.
 ///
 /// A document's id is the text of its `#[document(id)]` field, or is generated. JSON has no NaN or
-/// infinity: a write refuses them, except inside an `Option`, where they read back as `None`.
+/// infinity, so a write refuses them.
 pub struct Collection<T> {
     documents: TypedCollection<T>,
     db: Aspen,
@@ -188,10 +191,11 @@ impl<T: DocumentType + 'static> Collection<T> {
     /// Counts the documents that match.
     pub async fn count(&self, query: impl Into<Query>) -> Result<u64> {
         self.db.if_open()?;
-        Ok(self.raw().count(&self.raw().snapshot().await?, query).await?)
+        Ok(self.documents.modelled().count(&self.raw().snapshot().await?, query).await?)
     }
 
-    /// Returns the untyped collection, for selected fields, JSONPath and index maintenance.
+    /// Returns the untyped collection, for other fields than `T`'s, selected fields, JSONPath and index
+    /// maintenance.
     pub fn raw(&self) -> &aspen_layers::document::Collection {
         self.documents.collection()
     }
@@ -246,7 +250,7 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
     /// Applies a JSON Patch or Merge Patch; see [`Collection::patch`].
     pub async fn patch(&self, id: impl fmt::Display, patch: &Patch) -> Result<Option<T>> {
         let (id, untyped) = (to_id(id)?, self.documents.collection());
-        untyped.modify(self.tx.raw(), &id, |stored| patched(&stored, patch)).await
+        untyped.modify(self.tx.raw(), &id, |stored| patched(&self.documents, &stored, patch)).await
     }
 
     /// Deletes a document. Returns whether it existed.
@@ -287,7 +291,7 @@ impl<T: DocumentType + 'static> SnapshotCollection<T> {
 
     /// Counts the documents that match.
     pub async fn count(&self, query: impl Into<Query>) -> Result<u64> {
-        Ok(self.documents.collection().count(self.snapshot.if_open()?, query).await?)
+        Ok(self.documents.modelled().count(self.snapshot.if_open()?, query).await?)
     }
 }
 
@@ -308,8 +312,12 @@ fn updated<T: DocumentType>(
     })
 }
 
-fn patched<T: DocumentType>(stored: &layer::Document, patch: &Patch) -> Result<(Json, T)> {
-    let (id, json) = (stored.id(), patch.apply(stored.value()?).map_err(DocumentError::from)?);
+fn patched<T: DocumentType>(
+    documents: &TypedCollection<T>,
+    stored: &layer::Document,
+    patch: &Patch,
+) -> Result<(Json, T)> {
+    let (id, json) = (stored.id(), documents.modelled().patched(stored.value()?, patch)?);
     let document = T::deserialize(&json)
         .map_err(|error| Error::invalid(format!("cannot patch document {id}: {error}")))?;
     require_same_id(&document, id, "a patch")?;
@@ -346,7 +354,7 @@ fn find<T: DocumentType + 'static>(
             Some(reader) => reader,
             None => Reader::Snapshot(documents.collection().snapshot().await?),
         };
-        documents.collection().find(reader, query).await
+        documents.modelled().find(reader, query).await
     };
     stream::once(found).try_flatten().and_then(|document| future::ready(document.to())).err_into()
 }

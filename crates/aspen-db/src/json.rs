@@ -12,9 +12,11 @@ pub(crate) fn encode<T: DeserializeOwned>(
     let json = serde_json::to_vec(value)?;
     check_json_numbers(&json).map_err(<serde_json::Error as serde::ser::Error>::custom)?;
     if json.windows(4).any(|text| text == b"null") {
+        aspen_layers::check_finite(value)?;
         serde_json::from_slice::<T>(&json).map_err(|error| {
-            let message = format!("it cannot be read back; is a number NaN or infinite? ({error})");
-            <serde_json::Error as serde::ser::Error>::custom(message)
+            <serde_json::Error as serde::ser::Error>::custom(format!(
+                "it cannot be read back: {error}"
+            ))
         })?;
     }
     Ok(json)

@@ -57,6 +57,7 @@
 //! | `node` | yes | `Aspen::open`, `Aspen::memory` and `Builder`, with openraft and SQLite |
 //! | `documents` | yes | the module `document` |
 //! | `time-series` | yes | the module `time_series` |
+//! | `chrono`, `time`, `rust_decimal`, `uuid` | no | these crates' types as keys and operands |
 //! | `s3` | no | `s3://` URLs in [`Aspen::backup`] and [`Aspen::restore`] |
 //! | `blocking` | no | the module `blocking`, for code without `async` |
 //! | `testing` | no | the module `testing`, with an in-process cluster |

@@ -9,7 +9,7 @@ use aspen_core::{Key, KeyRange, Value};
 use aspen_txn::RangeQuery;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt, TryStreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt, future};
 
 use crate::{Aspen, Error, Result, Snapshot};
 
@@ -129,6 +129,8 @@ pub struct Scan<K, V> {
     source: Source,
     /// An error in the bounds is returned when the stream is polled.
     range: Option<Result<KeyRange>>,
+    /// Ranges of numbers that the bounds cannot be compared with, and so must be empty.
+    other_numbers: Vec<KeyRange>,
     decoder: Arc<dyn Decoder<K, V>>,
     is_reversed: bool,
     limit: Option<u64>,
@@ -147,8 +149,14 @@ impl<K, V> Scan<K, V> {
         range: Result<KeyRange>,
         decoder: Arc<dyn Decoder<K, V>>,
     ) -> Self {
-        let entries = stream::empty().boxed();
-        Self { source, range: Some(range), decoder, is_reversed: false, limit: None, entries }
+        let (range, entries, other_numbers) = (Some(range), stream::empty().boxed(), Vec::new());
+        Self { source, range, other_numbers, decoder, is_reversed: false, limit: None, entries }
+    }
+
+    pub(crate) fn unless_numbers_in(mut self, mut ranges: Vec<KeyRange>) -> Self {
+        ranges.dedup();
+        self.other_numbers = ranges;
+        self
     }
 
     /// Reads from the last key to the first. Call it before the first read.
@@ -178,6 +186,24 @@ impl<K, V> Scan<K, V> {
     }
 
     fn start(&self, range: Result<KeyRange>) -> BoxStream<'static, Result<(Key, Value)>> {
+        let mut entries = self.read(range);
+        if self.other_numbers.is_empty() {
+            return entries;
+        }
+        let first = |range: &KeyRange| self.source.read(RangeQuery::new(range.clone()).limit(1));
+        let mut others =
+            stream::iter(Vec::from_iter(self.other_numbers.iter().map(first))).try_flatten();
+        let checked = async move {
+            // Together, so that they share a round trip.
+            let (other, first) = future::try_join(others.try_next(), entries.try_next()).await?;
+            let problem = "integer and float keys sort apart, and this table has keys of another type than a bound; give all keys and bounds one type";
+            other.is_none().ok_or_else(|| Error::invalid(problem))?;
+            Ok::<_, Error>(stream::iter(first.map(Ok)).chain(entries))
+        };
+        stream::once(checked).try_flatten().fuse().boxed()
+    }
+
+    fn read(&self, range: Result<KeyRange>) -> BoxStream<'static, Result<(Key, Value)>> {
         let range = match range {
             Ok(range) if range.is_empty() || self.limit == Some(0) => {
                 return stream::empty().boxed();

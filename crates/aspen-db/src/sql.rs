@@ -1,11 +1,14 @@
 //! Read-only SQL.
 
+mod row;
+
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use aspen_core::request::sql::{SqlPage, SqlPaging, SqlStatement};
 use aspen_core::{SQL_ROWS_MAX, SQL_TIMEOUT_MS_MAX, SqlParameters, SqlRequest, SqlValue};
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use serde::de::DeserializeOwned;
 
 use crate::{Aspen, Error, Result};
 
@@ -28,8 +31,25 @@ impl Rows {
         &self.rows
     }
 
-    /// Returns the reasons why the result may not be what you meant, such as a comparison of text
-    /// with a number. A page repeats the warnings of earlier pages.
+    /// Converts each row with serde: to a struct by the names of the columns, to a tuple by their
+    /// order, or to a single value if there is one column.
+    ///
+    /// # Errors
+    /// If a row does not fit `T`.
+    pub fn deserialize<T: DeserializeOwned>(&self) -> Result<Vec<T>> {
+        let convert = |(number, cells): (usize, &Vec<SqlValue>)| {
+            T::deserialize(row::NamedCells { columns: &self.columns, cells }).map_err(|error| {
+                Error::invalid(format!(
+                    "cannot read row {} as {}: {error}",
+                    number + 1,
+                    std::any::type_name::<T>()
+                ))
+            })
+        };
+        self.rows.iter().enumerate().map(convert).collect()
+    }
+
+    /// Returns the doubts of a node of Aspen 0.1 about the result. Newer nodes fail instead.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }

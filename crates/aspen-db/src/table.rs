@@ -61,7 +61,11 @@ macro_rules! scans {
 
         /// Reads the entries in a range of keys, such as `10..20`.
         pub fn range(&self, range: impl KeyBounds<Key: AsKey<K>>) -> Scan<K, V> {
-            Scan::new(self.source(), self.codec.range(range), self.codec.clone())
+            let (range, others) = match self.codec.range(range) {
+                Ok((range, others)) => (Ok(range), others),
+                Err(error) => (Err(error), Vec::new()),
+            };
+            Scan::new(self.source(), range, self.codec.clone()).unless_numbers_in(others)
         }
 
         /// Reads the entries whose tuple key has this first element.
@@ -103,8 +107,8 @@ macro_rules! scans {
 /// An ordered map from keys of type `K` to values of type `V`. Cheap to clone.
 ///
 /// Keys are [strings, bytes, numbers or tuples](TableKey). Values are any serde type and are stored
-/// as JSON, so fields can be added with `#[serde(default)]`. JSON has no NaN or infinity: a put
-/// refuses them, except inside an `Option`, where they read back as `None`.
+/// as JSON, so fields can be added with `#[serde(default)]`. JSON has no NaN or infinity, so a put
+/// refuses them.
 ///
 /// ```
 /// # #[tokio::main]

@@ -4,7 +4,7 @@ use aspen_layers::tuple::{Element, PackElement, UnpackElement, Uuid};
 use bytes::Bytes;
 
 /// A key type of a [`Table`](crate::Table): a string, bytes, an integer other than `usize` and
-/// `isize`, a float, a `bool`, a [`Uuid`], or a tuple of up to six of them.
+/// `isize`, a float, a `bool`, a [`Uuid`], a time or a decimal, or a tuple of up to six of them.
 /// Keys sort as their values do. [`Element`] holds a key of any of these types.
 ///
 /// For a type of your own, implement [`PackElement`], [`UnpackElement`] and `AsKey<Self>`.
@@ -60,3 +60,5 @@ tuples! {
     (K1 Q1, K2 Q2, K3 Q3, K4 Q4)
     (K1 Q1, K2 Q2, K3 Q3, K4 Q4, K5 Q5)
 }
+
+aspen_core::for_text_values!(scalars);

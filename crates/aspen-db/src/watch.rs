@@ -21,7 +21,7 @@ use crate::{Aspen, Error, Items, Result, Scan, Snapshot};
 pub struct Change<K, V> {
     pub(crate) key: K,
     pub(crate) value: Option<V>,
-    pub(crate) previous: Option<V>,
+    pub(crate) previous: Result<Option<V>, String>,
 }
 
 impl<K, V> Change<K, V> {
@@ -36,9 +36,15 @@ impl<K, V> Change<K, V> {
     }
 
     /// Returns the value before the change, if [`FeedOptions::previous`] asked for it and the key
-    /// existed.
+    /// existed, and if it can be decoded; see [`Change::previous_error`].
     pub fn previous(&self) -> Option<&V> {
-        self.previous.as_ref()
+        self.previous.as_ref().ok()?.as_ref()
+    }
+
+    /// Returns why the previous value cannot be decoded, as after a migration to another type. The
+    /// watch reports that as an error first, and then delivers this change.
+    pub fn previous_error(&self) -> Option<&str> {
+        self.previous.as_ref().err().map(String::as_str)
     }
 
     /// Returns the key and the new value.
@@ -118,7 +124,7 @@ fn decode<K, V>(decoder: &dyn Decoder<K, V>, event: WatchEvent) -> Result<Change
         WatchChange::Delete { .. } => None,
     };
     let previous = event.previous.map(|entry| decoder.value(&entry.key, entry.value));
-    Ok(Change { key, value, previous: previous.transpose()? })
+    Ok(Change { key, value, previous: previous.transpose().map_err(|error| error.to_string()) })
 }
 
 impl<K: 'static, V: 'static> Watch<K, V> {
@@ -140,7 +146,7 @@ impl<K: 'static, V: 'static> Watch<K, V> {
         while !self.kept.back().is_some_and(|step| step.ends_batch) {
             let ended = || Error::invalid("an earlier error has ended the watch");
             let step = self.steps.try_next().await?.ok_or_else(ended)?;
-            self.kept.push_back(step);
+            self.keep(step);
         }
         let failed = self.kept.iter().position(|step| matches!(step.change, Some(Err(_))));
         let mut decoded = self.kept.range(..failed.unwrap_or(self.kept.len()));
@@ -176,16 +182,34 @@ impl<K: 'static, V: 'static> Watch<K, V> {
     }
 }
 
+impl<K, V> Watch<K, V> {
+    /// Queues a step, after an error if it would otherwise look like the creation of its key.
+    fn keep(&mut self, step: Step<K, V>) {
+        if let Some(problem) = step.change.iter().flatten().find_map(Change::previous_error) {
+            let error =
+                Error::invalid(format!("the next change lacks its previous value: {problem}"));
+            self.kept.push_back(FeedStep {
+                change: Some(Err(error)),
+                position: None,
+                ends_batch: false,
+            });
+        }
+        self.kept.push_back(step);
+    }
+}
+
 impl<K, V> Stream for Watch<K, V> {
     type Item = Result<Change<K, V>>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
-            let step = match self.kept.pop_front() {
-                Some(step) => Some(step),
-                None => ready!(self.steps.poll_next_unpin(context)?),
+            let Some(FeedStep { change, position, .. }) = self.kept.pop_front() else {
+                let Some(step) = ready!(self.steps.poll_next_unpin(context)?) else {
+                    return Poll::Ready(None);
+                };
+                self.keep(step);
+                continue;
             };
-            let Some(FeedStep { change, position, .. }) = step else { return Poll::Ready(None) };
             if let Some(position) = position {
                 self.position = position;
             }

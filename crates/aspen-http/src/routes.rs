@@ -168,6 +168,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/collections/{name}" "namespace" => Query collections::describe;
     PUT "/collections/{name}" "namespace" => Write collections::create;
     DELETE "/collections/{name}" "namespace" => Write collections::remove;
+    PATCH "/collections/{name}/kinds" "namespace" => Write collections::set_kinds;
     POST "/collections/{name}/find" "namespace snapshot" => Query documents::find;
     POST "/collections/{name}/explain" "namespace" => Query documents::explain;
     POST "/collections/{name}/update" "namespace" => Write documents::update_matching;

@@ -78,8 +78,7 @@ test("SQL binds parameters, which are part of a cursor's request", async () => {
   const [route, next] = await secondPage(["POST sql", { query, params: { most: 9 }, paged: true }]);
   assert.equal((await api.ok(route, next)).rows.length, names.length - 1);
   await api.fails("400 invalid", route, { ...next, params: { most: 8 } });
-  const { warnings } = await api.ok(route, { query, params: { most: "9" } });
-  assert.match(warnings[0], /`value` of `rows` holds numbers/);
+  await api.fails("400 invalid", route, { query, params: { most: "9" } });
 });
 
 test("a compaction expires cursors", async () => {

@@ -73,8 +73,18 @@ async fn run(
     };
     let collection = documents::create(database, &settings.namespace, path).await?;
     import.collection = collection.clone();
-    let indexes = std::mem::take(&mut prepared.indexes);
+    let (found, indexes) = (import.kinds.clone(), std::mem::take(&mut prepared.indexes));
+    let declare = async || {
+        let found = found.lock().clone().into_iter();
+        let kinds = Vec::from_iter(
+            found.chain(settings.kinds.clone()).map(|(path, kind)| (path, Some(kind))),
+        );
+        if kinds.is_empty() { Ok(()) } else { collection.set_kinds(&kinds).await }
+    };
+    declare().await.map_err(|error| ImportError::from(error).at("nothing was written"))?;
     let totals = write(database, prepared, state_file, observer).await?;
+    // Standard input was not checked first, so its kinds are known only now.
+    declare().await.map_err(|error| ImportError::from(error).at("all records were imported"))?;
     for index in indexes {
         Box::pin(build_index(&collection, index, totals.done.records, observer)).await?;
     }

@@ -9,6 +9,7 @@ mod checkpoint;
 mod columns;
 mod document_rows;
 mod document_warnings;
+mod extended_json;
 mod item;
 mod pipeline;
 mod rows;

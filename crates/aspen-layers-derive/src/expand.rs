@@ -12,7 +12,7 @@ use crate::fields::{self, Field};
 
 /// Implements `DocumentType` for a struct. `home` is the path of the module that has the trait.
 pub(crate) fn document_type(home: &TokenStream, input: &DeriveInput) -> syn::Result<TokenStream> {
-    let fields = fields::of(input)?;
+    let fields = fields::of(home, input)?;
     let attributes = OfType::read(&input.attrs)?;
     let id = id(home, &fields)?;
     let schema = attributes.schema.map(|schema| {
@@ -23,6 +23,8 @@ pub(crate) fn document_type(home: &TokenStream, input: &DeriveInput) -> syn::Res
         }
     });
     let indexes = indexes(home, &fields, &attributes.indexes)?;
+    let names = fields.iter().flat_map(Field::names);
+    let flattened = fields.iter().filter_map(|field| field.flattened.as_ref());
     let (name, (generics, arguments, bounds)) = (&input.ident, input.generics.split_for_impl());
     Ok(quote! {
         #[automatically_derived]
@@ -30,6 +32,10 @@ pub(crate) fn document_type(home: &TokenStream, input: &DeriveInput) -> syn::Res
         impl #generics #home::DocumentType for #name #arguments #bounds {
             #id
             #schema
+            fn model() -> #home::Model {
+                let flattened = ::std::vec![#(#home::Model::of::<#flattened>()),*];
+                #home::Model::of_struct::<Self>(&[#(#names),*], flattened)
+            }
             fn indexes() -> ::std::vec::Vec<#home::DocumentIndex> {
                 ::std::vec![#(#indexes),*]
             }

@@ -1,5 +1,7 @@
 //! The fields of a type as its documents have them.
 
+use proc_macro2::TokenStream;
+use quote::{ToTokens, quote};
 use serde_derive_internals::ast::{Container, Data, Field as SerdeField, Style};
 use serde_derive_internals::{Ctxt, Derive};
 use syn::spanned::Spanned;
@@ -13,13 +15,17 @@ pub(crate) struct Field {
     pub(crate) attributes: OfField,
     /// Its name in documents; `None` when it is not there, or its own fields are instead.
     name: Option<String>,
+    /// The other names under which serde reads it.
+    aliases: Vec<String>,
+    /// If its own fields are in documents instead: a type that has them.
+    pub(crate) flattened: Option<TokenStream>,
 }
 
 /// Reads the fields of a struct.
 ///
 /// # Errors
 /// When it is none, or its documents are not made of its fields.
-pub(crate) fn of(input: &DeriveInput) -> syn::Result<Vec<Field>> {
+pub(crate) fn of(home: &TokenStream, input: &DeriveInput) -> syn::Result<Vec<Field>> {
     let context = Ctxt::new();
     let private = Ident::new("__private", input.span());
     let container = Container::from_ast(&context, input, Derive::Serialize, &private);
@@ -31,18 +37,34 @@ pub(crate) fn of(input: &DeriveInput) -> syn::Result<Vec<Field>> {
     if attrs.transparent() || attrs.type_into().is_some() {
         return error("serde's `transparent` and `into` attributes are not supported");
     }
-    fields.iter().map(Field::read).collect()
+    // A generic or specially serialized type may not implement serde's traits.
+    let flattened = |field: &SerdeField<'_>| {
+        let attributes = &field.attrs;
+        let is_plain = attributes.serialize_with().or(attributes.deserialize_with()).is_none()
+            && !(attributes.skip_serializing() || attributes.skip_deserializing())
+            && input.generics.params.is_empty();
+        attributes
+            .flatten()
+            .then(|| if is_plain { field.ty.to_token_stream() } else { quote!(#home::Json) })
+    };
+    fields.iter().map(|field| Field::read(field, flattened(field))).collect()
 }
 
 impl Field {
-    fn read(field: &SerdeField<'_>) -> syn::Result<Self> {
+    fn read(field: &SerdeField<'_>, flattened: Option<TokenStream>) -> syn::Result<Self> {
         let Member::Named(ident) = &field.member else {
             return Err(syn::Error::new_spanned(field.original, "the field has no name"));
         };
         let is_there = !field.attrs.skip_serializing() && !field.attrs.flatten();
         let name = is_there.then(|| field.attrs.name().serialize_name().value.clone());
         let attributes = OfField::read(&field.original.attrs)?;
-        Ok(Self { ident: ident.clone(), attributes, name })
+        let aliases = field.attrs.aliases().iter().map(|alias| alias.value.clone());
+        let aliases = aliases.filter(|alias| name.as_ref().is_some_and(|it| it != alias)).collect();
+        Ok(Self { ident: ident.clone(), attributes, name, aliases, flattened })
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.name.iter().chain(&self.aliases)
     }
 
     /// Its path in documents.
@@ -61,10 +83,29 @@ impl Field {
 /// The path of a place.
 pub(crate) fn path(fields: &[Field], place: &Place) -> syn::Result<String> {
     match place {
-        Place::Path(path) => Ok(path.value()),
+        Place::Path(path) => {
+            let (text, is_open) = (path.value(), fields.iter().any(|it| it.flattened.is_some()));
+            let mut names = fields.iter().flat_map(Field::names);
+            if is_open || text == "@id" || names.any(|name| name == first_name(&text)) {
+                return Ok(text);
+            }
+            Err(syn::Error::new_spanned(
+                path,
+                "the struct stores no field with this path's first name",
+            ))
+        }
         Place::Field(ident) => match fields.iter().find(|field| field.ident == *ident) {
             Some(field) => field.path(),
             None => Err(syn::Error::new_spanned(ident, "the struct has no such field")),
         },
     }
+}
+
+fn first_name(path: &str) -> &str {
+    let path = path.trim_start_matches(['$', '.']);
+    let name = match path.strip_prefix("['") {
+        Some(quoted) => quoted.split("']").next(),
+        None => path.split(['.', '[']).next(),
+    };
+    name.unwrap_or(path)
 }

@@ -27,7 +27,8 @@ mod tests;
 /// On the struct (`index` may be repeated, `schema` may not):
 /// * `#[document(index(name = "board", fields(state, "author.name"), covering(title), only =
 ///   "priority > 3", unique))]`: adds a compound index, an index on nested fields, or a partial
-///   index. Only `name` and `fields` are required.
+///   index. Only `name` and `fields` are required. A path's first name is checked when this
+///   compiles, and the names in nested types when the collection is opened.
 /// * `#[document(schema = function)]`: names a function that returns the documents' JSON Schema.
 #[proc_macro_derive(DocumentType, attributes(document))]
 pub fn derive_document_type(input: TokenStream) -> TokenStream {

@@ -70,6 +70,15 @@ fn fields_are_those_that_documents_have() {
         ),
         (
             quote!(
+                #[document(index(name = "x", fields("locaton.site")))]
+                struct A {
+                    location: B,
+                }
+            ),
+            "stores no field",
+        ),
+        (
+            quote!(
                 #[document(index(name = "by_b", fields(b)))]
                 struct A {
                     #[document(index)]

@@ -83,8 +83,10 @@ pub mod directory;
 mod error_conversions;
 pub mod feed;
 mod fingerprint;
+mod finite;
 #[cfg(any(doc, doctest))]
 pub mod guide;
+mod kind;
 mod models;
 mod names;
 mod namespace;
@@ -99,6 +101,9 @@ pub mod tuple;
 #[cfg(all(feature = "documents", feature = "time-series"))]
 pub mod unfinished;
 
+#[doc(hidden)]
+pub use finite::check_finite;
+pub use kind::FieldKind;
 #[cfg(feature = "documents")]
 pub use models::document;
 #[cfg(feature = "time-series")]

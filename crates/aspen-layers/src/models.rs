@@ -10,6 +10,8 @@ pub mod query;
 pub mod time_series;
 
 #[cfg(feature = "indexes")]
+pub(crate) mod declared;
+#[cfg(feature = "indexes")]
 pub(crate) mod document_layout;
 #[cfg(feature = "indexes")]
 pub(crate) mod field_list;

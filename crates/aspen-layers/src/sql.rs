@@ -13,6 +13,8 @@ mod index_ranges;
 #[cfg(feature = "indexes")]
 mod json;
 #[cfg(feature = "indexes")]
+mod kinds;
+#[cfg(feature = "indexes")]
 mod layer_table;
 
 use aspen_core::request::sql::{SqlPage, SqlStatement};

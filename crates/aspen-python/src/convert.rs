@@ -78,6 +78,12 @@ impl<'py> IntoPyObject<'py> for Data {
 #[derive(Clone)]
 pub(crate) struct JsonText(pub(crate) Box<RawValue>);
 
+impl JsonText {
+    pub(crate) fn of(value: &serde_json::Value) -> Result<Self> {
+        Ok(Self(serde_json::value::to_raw_value(value).map_err(aspen_db::Error::custom)?))
+    }
+}
+
 impl From<Box<RawValue>> for JsonText {
     fn from(text: Box<RawValue>) -> Self {
         Self(text)

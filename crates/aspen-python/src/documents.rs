@@ -12,12 +12,13 @@ use pyo3::sync::PyOnceLock;
 use crate::bulk::BulkRun;
 use crate::call::Call;
 use crate::connection::Handle;
-use crate::convert::{Data, DocumentJson, JsonText, decode_json, into_python, to_count};
+use crate::convert::{DocumentJson, JsonText, decode_json, into_python, to_count};
 use crate::cursor::Cursor;
 use crate::database::Database;
 use crate::exit::call_python;
 use crate::failure::{Failure, Result};
 use crate::feed;
+use crate::model::Model;
 use crate::query::QueryArgument;
 use crate::snapshot::Snapshot;
 use crate::transaction::Transaction;
@@ -87,6 +88,7 @@ impl Collection {
     fn open(
         db: &Database,
         name: String,
+        model: Option<&Model>,
         indexes: Vec<Index>,
         schema: Option<DocumentJson>,
         placement: Option<&str>,
@@ -101,8 +103,10 @@ impl Collection {
             indexes,
             placement: placement.unwrap_or_default(),
         };
+        let model = model.map(|model| model.0.clone());
         let call = db.0.call_anywhere(|db| async move {
-            let documents = db.raw_collection(&name, options).await?;
+            let documents = db.collection_for_model(&name, options, model.clone()).await?;
+            let documents = model.into_iter().fold(documents, |it, model| it.with_model(model));
             if schema.is_some() && documents.options().schema != schema {
                 return Err(Failure::invalid(format!(
                     "collection {name:?} already exists with a different schema; open it \
@@ -140,27 +144,14 @@ impl Collection {
         Ok(Self(view.attach(View { documents, reader: view.reader.clone() })))
     }
 
-    fn filling_id_field(&self) -> Result<Self> {
-        let view = self.0.get()?;
-        let documents = view.documents.filling_id_field();
-        Ok(Self(view.attach(View { documents, reader: view.reader.clone() })))
-    }
-
-    fn has_had_field(&self, name: &str) -> Result<bool> {
-        self.0.with(|view| Ok(view.documents.has_had_field(name)))
-    }
-
     fn generate_id(&self) -> Result<String> {
         self.0.with(|_| Ok(DocumentId::generate().to_string()))
     }
 
     /// Returns a patched copy of a document.
-    #[staticmethod]
-    fn patched(document: DocumentJson, patch: DocumentJson) -> Result<JsonText> {
-        let (document, patch) = (document.0, patch.0);
-        let patched = Patch::of(patch).and_then(|patch| patch.apply(document));
-        let text = serde_json::value::to_raw_value(&patched.map_err(DocumentError::from)?);
-        Ok(JsonText(text.map_err(Error::custom)?))
+    fn patched(&self, document: DocumentJson, patch: DocumentJson) -> Result<JsonText> {
+        let patch = Patch::of(patch.0).map_err(DocumentError::from)?;
+        JsonText::of(&self.0.get()?.documents.patched(document.0, &patch)?)
     }
 
     fn get_many(&self, ids: Vec<String>) -> Result<Call> {
@@ -244,19 +235,17 @@ impl Collection {
         &self,
         query: QueryArgument,
         size: i64,
-        cursor: Option<Data>,
+        cursor: Option<&str>,
         is_live: bool,
     ) -> Result<Call> {
         let size = to_count("size", size)?;
-        let cursor =
-            cursor.as_ref().map(Data::as_ref).map(document::Cursor::from_bytes).transpose()?;
+        let cursor = cursor.map(str::parse::<document::Cursor>).transpose()?;
         let as_asked = move |cursor: document::Cursor| if is_live { cursor.live() } else { cursor };
         let cursor = cursor.map(as_asked);
         let call = self.0.call(|view| async move {
             let page = view.documents.find_page(query.0, size, cursor.as_ref()).await?;
-            let next =
-                page.cursor.map(as_asked).as_ref().map(document::Cursor::to_bytes).transpose()?;
-            Ok((page.documents.into_iter().map(Document).collect::<Vec<_>>(), next.map(Data)))
+            let next = page.cursor.map(|cursor| as_asked(cursor).to_string());
+            Ok((page.documents.into_iter().map(Document).collect::<Vec<_>>(), next))
         });
         call?.spawned()
     }
@@ -286,6 +275,13 @@ impl Collection {
     fn set_schema(&self, schema: Option<DocumentJson>) -> Result<Call> {
         let schema = schema.map(|schema| schema.0);
         self.0.call(|view| async move { Ok(view.documents.set_schema(schema).await?) })?.spawned()
+    }
+
+    fn set_kinds(&self, kinds: Vec<(String, Option<String>)>) -> Result<Call> {
+        let parse =
+            |(path, kind): (_, Option<String>)| Ok((path, kind.map(|it| it.parse()).transpose()?));
+        let kinds = kinds.into_iter().map(parse).collect::<Result<Vec<_>>>()?;
+        self.0.call(|view| async move { Ok(view.documents.set_kinds(&kinds).await?) })?.spawned()
     }
 
     fn rebuild_columns(&self) -> Result<Call> {

@@ -20,6 +20,7 @@ mod feed;
 mod flag;
 mod guard;
 mod log_queue;
+mod model;
 mod notifier;
 mod process;
 mod query;
@@ -43,6 +44,7 @@ mod _native {
         feed::FeedSource,
         guard::{Election, Guard},
         log_queue::drain_log,
+        model::{Model, as_meant, with_unknown_fields},
         notifier::Notifier,
         queue::{Message, Queue},
         snapshot::Snapshot,

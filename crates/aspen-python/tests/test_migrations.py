@@ -98,8 +98,7 @@ def test_a_filter_finds_what_was_stored_under_an_attribute_name(db):
 
     db.collection("users").insert_many([{"full_name": "a"}, {"fullName": "a"}, {"fullName": "b"}])
     users = db.collection("users", model=User)
-    with pytest.warns(UserWarning, match="some documents have `full_name`"):
-        assert users.count(field("full_name") == "a") == 2
+    assert users.count(field("full_name") == "a") == 2
 
 
 async def test_a_feed_copies_counts_and_remembers(either):

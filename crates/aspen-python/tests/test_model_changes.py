@@ -7,7 +7,7 @@ import pytest
 from pydantic import BaseModel, ConfigDict, field_validator, model_validator
 from pydantic.alias_generators import to_camel
 
-from aspen_db import DuplicateError, Index
+from aspen_db import DuplicateError, Index, InvalidError
 
 
 class Ticket(BaseModel):
@@ -37,8 +37,8 @@ def test_a_validator_that_changes_every_read_does_not_change_what_is_stored(db):
     assert db.collection("t").get("a") == {"text": "a"}
 
 
-def test_an_index_on_a_field_that_is_not_stored_warns(db):
-    with pytest.warns(UserWarning, match="index 'once': Ticket stores no field `dew`"):
+def test_an_index_on_a_field_that_is_not_stored_is_refused(db):
+    with pytest.raises(InvalidError, match="no field `dew.x`"):
         db.collection("t", model=Ticket, indexes=[Index("once", ["@id", "dew.x"])])
 
 

@@ -79,21 +79,19 @@ async def test_indexes_take_attribute_names(either):
     assert await done(orders.count("ship_to.zip_code = 1 and order_number > 0", index="once")) == 1
     stored = Index("once", "shipTo.zipCode", unique=True, covering="allLines", only="orderNumber>0")
     await done(either.collection("o", indexes=[stored]))
-    with pytest.raises(InvalidError, match="different definition"):
-        await done(either.collection("o", model=Order, indexes=[Index("once", "order_number")]))
+    changed = await done(either.collection("o", model=Order, indexes=[Index("once", "order_number")]))
+    await done(changed.insert(order(1)))
+    assert await done(changed.count("order_number = 1", index="once")) == 2
 
 
-async def test_an_index_that_was_stored_with_attribute_names_still_opens(either):
-    indexes = [Index("new", "ship_to.zip_code"), Index("old", "order_number", unique=True)]
-    await done(either.collection("o", indexes=indexes[1:]))
-    with pytest.warns(UserWarning, match="index 'old' has no effect: .* call `drop_index`"):
-        orders = await done(either.collection("o", model=Order, indexes=indexes))
-    await done(orders.insert(order(1)))
-    assert await done(orders.count("order_number = 1", index="old")) == 0
-    assert await done(orders.count("ship_to.zip_code = 1", index="new")) == 1
-    await done(orders.drop_index("old"))
+async def test_an_index_that_was_stored_with_attribute_names_is_replaced(either):
+    indexes = [Index("old", "order_number", unique=True)]
+    plain = await done(either.collection("o", indexes=indexes))
+    await done(plain.insert({"orderNumber": 1}))
     orders = await done(either.collection("o", model=Order, indexes=indexes))
     assert await done(orders.count("order_number = 1", index="old")) == 1
+    with pytest.raises(DuplicateError):
+        await done(orders.insert(order(1)))
 
 
 def test_filter_strings_mean_the_same_with_a_model(db):
@@ -130,7 +128,6 @@ def test_patches_and_dicts_take_attribute_names_at_any_depth(db):
     lines = [{"unitPrice": 1, "a/b c": 1}, {"unitPrice": 3}]
     stored = {"orderNumber": 1, "shipTo": {"zipCode": 2}, "allLines": lines}
     assert db.collection("o").get("a") == stored
-    assert orders._codec.patch({"ship_to": {"zip_code": "2"}}) == {"shipTo": {"zipCode": 2}}
 
 
 def test_an_alias_that_the_model_cannot_read_is_not_used(db):
@@ -203,31 +200,27 @@ def test_a_value_that_was_stored_unconverted_is_still_found(db):
     assert db.collection("o", model=Order).count(field("order_number") == "7") == 2
 
 
-async def test_mistakes_warn_at_the_callers_line_and_run_as_written(either):
+async def test_what_has_no_single_meaning_is_refused(either):
     items = await done(either.collection("c", model=Checked))
     await done(items.insert(Checked(**VALUES), id="a"))
 
-    for where, count, message in [
-        (field("nn").is_null(), 1, "filter: Checked stores no field `nn`"),
-        ("n.x = 1", 0, "Checked stores no field `n.x`"),
-        (field("n") == "x", 0, "field `n` of Checked with 'x': it holds int"),
-        (field("at") > datetime(2029, 1, 1), 1, "`at` of Checked .* this one has none"),
-        (field("at") == NOON.date(), 0, "`at` of Checked .* the end of the day"),
-        (field("local") > NOON - timedelta(9), 1, "`local` of Checked .* have no zone"),
-        (field("opens") < time(1, tzinfo=timezone.utc), 0, "`opens` of Checked .* as text"),
-        (field("day") == NOON, 0, "`day` of Checked .* it holds date"),
+    for where, message in [
+        (field("nn").is_null(), "Checked .* no field `nn`"),
+        ("n.x = 1", "no field `n.x`"),
+        (field("n") == "x", "`n` .* it holds numbers"),
+        (field("at") > datetime(2029, 1, 1), "`at`, a time with a zone"),
+        (field("at") == NOON.date(), "`at` .* timestamp"),
+        (field("local") > NOON - timedelta(9), "`local`, a time without a zone"),
+        (field("opens") < time(1), "`opens`, a time with a zone"),
+        (field("day") == NOON, "`day` .* date"),
     ]:
-        with pytest.warns(UserWarning, match=message) as caught:
-            found = items.count(where)
-            assert (found if isinstance(found, int) else await found) == count
-        assert [warning.filename for warning in caught] == [__file__]
-    with pytest.warns(UserWarning, match="order_by: Checked stores no field `nn`"):
-        assert len(await listed(items.find(order_by="-nn"))) == 1
+        with pytest.raises(InvalidError, match=message):
+            await done(items.count(where))
+    with pytest.raises(InvalidError, match="no field `nn`"):
+        await listed(items.find(order_by="-nn"))
     for patch in {"nn": 1}, [{"op": "add", "path": "/nn", "value": 1}]:
-        with pytest.warns(UserWarning, match="patch: Checked stores no field `/?nn`") as caught:
-            if not isinstance(patched := items.patch("a", patch), Checked):
-                await patched
-        assert [warning.filename for warning in caught] == [__file__]
+        with pytest.raises(InvalidError, match="no field `/?nn`"):
+            await done(items.patch("a", patch))
 
 
 class Cat(Camel):
@@ -240,7 +233,7 @@ class Loose(Camel, extra="allow"):
     rooted: pydantic.RootModel[list[Cat]]
 
 
-def test_unions_and_open_models_do_not_warn(db):
+def test_unions_and_open_models_have_all_their_fields(db):
     items = db.collection("c", model=Loose, id_field="key")
     cat = Cat(max_lives=9)
     items.insert(Loose(the_pet=cat, anything={"a": [9]}, rooted=[cat], more=9), id="a")
@@ -295,18 +288,21 @@ def test_filters_match_what_the_model_reads(db):
         condition, found = pick(3)
         assert tasks.count(condition) == len(found), condition
     assert tasks.count(field("owner").starts_with("no")) == len(read) // 2
-    assert tasks.count(field("done").is_null()) == len(read) // 2
+    assert tasks.count(field("done").is_null()) == 0
 
 
-def test_a_default_that_is_not_certain_is_not_used(db):
+def test_a_default_is_used_unless_it_varies(db):
     class Uncertain(Camel):
         made: int = pydantic.Field(default_factory=int)
         nullable: int | None = 0
         new: int = pydantic.Field(0, validation_alias=pydantic.AliasChoices("new", "old"))
+        drawn: float = pydantic.Field(default_factory=random.random)
 
-    db.collection("c").insert_many([{"nullable": None, "old": 1}, {"nullable": 1}])
+    db.collection("c").insert_many([{"nullable": None, "old": 1}, {"nullable": 1}, {}])
     items = db.collection("c", model=Uncertain)
-    assert [items.count(f"{name} = 0") for name in ("made", "nullable", "new")] == [0, 0, 1]
+    assert [items.count(f"{name} = 0") for name in ("made", "nullable", "new")] == [3, 1, 2]
+    with pytest.raises(InvalidError, match="`drawn`, whose default is not a fixed value"):
+        items.count("drawn < 0.5")
 
 
 def test_indexes_serve_filters_on_defaults(db):
@@ -328,9 +324,6 @@ def test_indexes_serve_filters_on_defaults(db):
 
 def test_a_partial_index_keeps_serving_its_filter(db):
     db.collection("t").insert_many([{}, {"done": False}])
-    with pytest.warns(UserWarning, match="'open' .* ignore the default of `done` in Task"):
-        tasks = db.collection("t", model=Task, indexes=[Index("open", "rank", only="done = false")])
-    assert tasks.count("done = false", index="open") == 1
-    assert db.collection("t", model=Task).count("done = false", index="open") == 1
-    wider = Index("wider", "rank", only="done in [false, null]")
-    assert db.collection("t", model=Task, indexes=[wider]).count("done = false", index="wider") == 2
+    tasks = db.collection("t", model=Task, indexes=[Index("open", "rank", only="done = false")])
+    assert tasks.count("done = false", index="open") == 2
+    assert db.collection("t", model=Task).count("done = false", index="open") == 2

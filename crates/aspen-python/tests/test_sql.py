@@ -1,10 +1,10 @@
-"""Parameters, pages and warnings of SQL, and the DB-API connection."""
+"""Parameters, pages and errors of SQL, and the DB-API connection."""
 
 from datetime import datetime, timezone
 
 import pytest
 
-from aspen_db import Error, InvalidError, SqlWarning, aio, dbapi
+from aspen_db import Error, InvalidError, aio, dbapi
 
 COUNT_TO = "WITH c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c WHERE n < ?) SELECT n FROM c"
 
@@ -20,11 +20,10 @@ def test_parameters_keep_their_types(db):
             db.sql("SELECT ?", params)
 
 
-def test_a_warning_points_at_the_caller(db):
+def test_text_is_not_compared_with_a_number(db):
     db.table("t")[1] = {"month": "02"}
-    with pytest.warns(SqlWarning, match="`month` of `t` holds text") as caught:
-        rows = db.sql("SELECT key FROM t WHERE month >= ?", [11])
-    assert (caught[0].filename, [str(caught[0].message)]) == (__file__, rows.warnings)
+    with pytest.raises(InvalidError, match="`month` of `t` holds text"):
+        db.sql("SELECT key FROM t WHERE month >= ?", [11])
 
 
 async def test_pages_in_asyncio():

@@ -19,7 +19,7 @@ mod vtab;
 
 #[doc(hidden)]
 pub use sharded::QueryAccess;
-pub use sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
+pub use sharded::{Collation, NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 
 /// Lets `aspen-storage` run queries on its own SQLite connections, under the same rules.
 #[doc(hidden)]

@@ -66,6 +66,7 @@ pub(super) fn with_rows<T>(
 ) -> Result<T, SqlError> {
     let _counting = CountingThread::new(stop.account().map(|it| it.temporary_files.clone()));
     let _heap = CountedHeap::new(stop.account());
+    crate::sharded::refuse_number_against_value(query, parameters, !views.named.is_empty())?;
     let refused = Refused::default();
     guard(&mut connection, views, &refused, stop).map_err(store_error)?;
     let failed = |error| query_error(error, &refused, stop);

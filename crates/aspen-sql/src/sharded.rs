@@ -36,7 +36,7 @@ use aspen_core::{
 use async_trait::async_trait;
 use rusqlite::Connection;
 
-pub use self::named::{NamedTable, ReadSnapshot};
+pub use self::named::{Collation, NamedTable, ReadSnapshot};
 pub use self::one_shard::ShardState;
 use self::pushdown::Pushdown;
 use self::session::{Failure, QuerySession, Scope};
@@ -44,6 +44,7 @@ use self::shard_name::names_shard;
 #[doc(hidden)]
 pub use self::statement::QueryAccess;
 use self::streaming::PausedQueries;
+pub(crate) use self::text::refuse_number_against_value;
 pub use self::wanted::glob_range;
 use super::errors::store_error;
 use super::permits::QueryPermits;

@@ -1,5 +1,6 @@
 //! The text and JSON forms of document queries, their plans and placements.
 
+use aspen_layers::FieldKind;
 use aspen_layers::document::{DocumentError, filter};
 use aspen_layers::index::Placement;
 use aspen_layers::query::{AccessPath, Explanation, IndexPath, OrderSource, Query};
@@ -14,6 +15,12 @@ pub fn parse_query(text: Option<&str>, order_by: &[String]) -> Result<Query, Doc
 /// Parses `local`, `local:8` or `global`.
 pub fn parse_placement(text: &str) -> Result<Placement, String> {
     text.parse()
+}
+
+/// Parses `PATH=KIND`.
+pub fn parse_kind(text: &str) -> Result<(String, FieldKind), String> {
+    let (path, kind) = text.rsplit_once('=').ok_or("expected FIELD=KIND, as in due=timestamp")?;
+    Ok((path.to_owned(), kind.parse().map_err(|error| format!("{error}"))?))
 }
 
 /// Converts a query plan to JSON.

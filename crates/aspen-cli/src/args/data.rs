@@ -6,7 +6,9 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use aspen_import::{FileFormat, ImportSettings};
+use aspen_layers::FieldKind;
 use aspen_layers::document::tabular::ColumnType;
+use aspen_text::documents::parse_kind;
 use clap::Args;
 
 use super::kv::{KeyArgs, RangeArgs};
@@ -80,6 +82,9 @@ pub(crate) struct ImportArgs {
     /// Build an index on this field after the import. Can be repeated.
     #[arg(long, value_name = "FIELD", requires = "collection")]
     pub(crate) index: Vec<String>,
+    /// Declare the kind of a field, as `aspen doc kinds` does. Can be repeated.
+    #[arg(long = "kind", value_name = "FIELD=KIND", value_parser = parse_kind, requires = "collection")]
+    pub(crate) kinds: Vec<(String, FieldKind)>,
     #[command(flatten)]
     pub(crate) typing: TypingArgs,
     /// Treat the first row as a header (tsv, csv).

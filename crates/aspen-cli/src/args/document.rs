@@ -2,8 +2,9 @@
 
 use std::ffi::OsString;
 
+use aspen_layers::FieldKind;
 use aspen_layers::index::Placement;
-use aspen_text::documents::parse_placement;
+use aspen_text::documents::{parse_kind, parse_placement};
 use clap::{ArgGroup, Args, Subcommand};
 
 pub(crate) const TEXTS: &str = "\
@@ -104,6 +105,19 @@ pub(crate) enum DocCommand {
         /// Remove the schema and stop validating documents.
         #[arg(long, conflicts_with = "schema")]
         remove: bool,
+    },
+    /// Show or declare the kinds of a collection's fields, by which queries compare them. Indexes
+    /// on them are rebuilt.
+    Kinds {
+        /// The collection.
+        collection: String,
+        /// The kinds are timestamp, local-datetime, datetime (either), date, time, duration,
+        /// decimal, float32, uuid and list.
+        #[arg(value_name = "FIELD=KIND", value_parser = parse_kind)]
+        kinds: Vec<(String, FieldKind)>,
+        /// Forget the kind of this field first. Can be repeated.
+        #[arg(long, value_name = "FIELD")]
+        forget: Vec<String>,
     },
     /// Rebuild a collection's SQL columns from the fields of its current documents.
     RebuildColumns {

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use aspen_client::txn::{Database, Transaction};
 use aspen_core::KeyValueStore;
 use aspen_import::{path_segments, text_from};
-use aspen_layers::Namespace;
 use aspen_layers::document::{
     Collection, CollectionOptions, Collections, DOCUMENT_BYTES_MAX, DocumentError, DocumentId,
     Patch, parse,
 };
+use aspen_layers::{FieldKind, Namespace};
 use serde_json::{Value as Json, json};
 
 use super::operations::with_progress;
@@ -71,6 +71,12 @@ pub(super) async fn run(
             let schema = schema.map(|text| json_from(&text)).transpose()?;
             let documents = open(&database, namespace, &collection).await?;
             change_schema(&documents, schema, remove, output).await
+        }
+        DocCommand::Kinds { collection, kinds, forget } => {
+            let declared = kinds.into_iter().map(|(path, kind)| (path, Some(kind)));
+            let changes =
+                Vec::from_iter(forget.into_iter().map(|path| (path, None)).chain(declared));
+            change_kinds(&open(&database, namespace, &collection).await?, &changes, output).await
         }
         DocCommand::RebuildColumns { collection } => {
             rebuild_columns(&database, namespace, &collection, output).await
@@ -257,6 +263,21 @@ async fn list(
         vec![path, options.placement.to_string(), indexes.join(", "), schema.to_owned()]
     });
     output.table(&["collection", "placement", "indexes", "schema"], rows)
+}
+
+async fn change_kinds(
+    documents: &Collection,
+    changes: &[(String, Option<FieldKind>)],
+    output: &mut Output,
+) -> Result<(), CliError> {
+    if !changes.is_empty() {
+        documents.set_kinds(changes).await?;
+    }
+    if output.is_json() {
+        return output.json(&json!({"kinds": documents.kinds()}));
+    }
+    let rows = documents.kinds().into_iter().map(|(path, kind)| vec![path, kind.to_string()]);
+    output.table(&["field", "kind"], rows)
 }
 
 async fn change_schema(

@@ -62,6 +62,7 @@ fn settings(
     settings.collection = args.collection;
     settings.id_field = args.id_field;
     settings.index = args.index;
+    settings.kinds = args.kinds;
     settings.header = args.header;
     settings.key_column = args.key_column;
     settings.value_column = args.value_column;

@@ -1,7 +1,6 @@
 //! Changes of many documents.
 
 use std::fmt;
-use std::marker::PhantomData;
 
 use aspen_layers::document::{BulkChange, Document, Edit};
 
@@ -9,7 +8,7 @@ use super::{
     BulkProgress, Collection, DocumentType, Json, Patch, Predicate, patched, require_same_id,
     updated,
 };
-use crate::{Aspen, Error, Result};
+use crate::{Error, Result};
 
 impl<T: DocumentType + 'static> Collection<T> {
     /// Prepares a change of all documents that match a filter, however many they are.
@@ -18,8 +17,8 @@ impl<T: DocumentType + 'static> Collection<T> {
     /// transactions that give way to other clients. A document that matches all along is changed
     /// exactly once, and no concurrent write is lost. Readers see the change take effect gradually.
     pub fn bulk(&self, filter: Predicate) -> Bulk<'_, T> {
-        let change = self.raw().bulk(filter);
-        Bulk { change, observe: Box::new(|_| {}), db: &self.db, of: PhantomData }
+        let change = self.documents.modelled().bulk(filter);
+        Bulk { change, observe: Box::new(|_| {}), collection: self }
     }
 }
 
@@ -31,13 +30,12 @@ impl<T: DocumentType + 'static> Collection<T> {
 pub struct Bulk<'a, T> {
     change: BulkChange,
     observe: Box<dyn FnMut(BulkProgress) + Send + 'a>,
-    db: &'a Aspen,
-    of: PhantomData<fn() -> T>,
+    collection: &'a Collection<T>,
 }
 
 impl<'a, T: DocumentType> Bulk<'a, T> {
     /// Stores the progress in the collection under a name. Any process that runs a change with that
-    /// name continues there, and does nothing once it is finished.
+    /// name continues there, and does nothing once it is finished. It must have the same filter.
     pub fn named(self, name: impl Into<String>) -> Self {
         Self { change: self.change.named(name), ..self }
     }
@@ -54,7 +52,8 @@ impl<'a, T: DocumentType> Bulk<'a, T> {
 
     /// Patches each document as [`Collection::patch`] does.
     pub async fn patch(self, patch: &Patch) -> Result<BulkProgress> {
-        self.run(|stored| Ok(Edit::Replace(patched::<T>(stored, patch)?.0))).await
+        let documents = &self.collection.documents;
+        self.run(|stored| Ok(Edit::Replace(patched(documents, stored, patch)?.0))).await
     }
 
     /// Changes the stored JSON of each document, which must be a `T` with the same id afterwards.
@@ -75,7 +74,7 @@ impl<'a, T: DocumentType> Bulk<'a, T> {
     }
 
     async fn run(self, edit: impl Fn(&Document) -> Result<Edit>) -> Result<BulkProgress> {
-        self.db.if_open()?;
+        self.collection.db.if_open()?;
         let result = self.change.rewrite(edit, self.observe).await;
         result.map_err(|error| {
             let place = error.place();

@@ -45,5 +45,6 @@ fn decode<T: DocumentType>(
     previous: Option<Document>,
 ) -> Result<Change<DocumentId, T>> {
     let value = change.document.as_ref().map(Document::to).transpose()?;
-    Ok(Change { key: change.id, value, previous: previous.as_ref().map(Document::to).transpose()? })
+    let previous = previous.as_ref().map(Document::to).transpose();
+    Ok(Change { key: change.id, value, previous: previous.map_err(|error| error.to_string()) })
 }

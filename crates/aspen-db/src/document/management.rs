@@ -1,8 +1,8 @@
 //! Placing, listing, changing and dropping collections.
 
-use aspen_layers::document::{Collections, TypedCollection};
+use aspen_layers::document::Collections;
 
-use super::{Collection, DocumentError, DocumentType, Json, Placement};
+use super::{Collection, DocumentError, DocumentType, FieldKind, Json, Placement};
 use crate::{Aspen, Error, Result};
 
 impl Aspen {
@@ -15,15 +15,14 @@ impl Aspen {
         name: &str,
         placement: Placement,
     ) -> Result<Collection<T>> {
-        let stored =
-            self.open_collection(name, T::options().placement(placement), T::indexes()).await?;
-        let found = stored.options().placement;
+        let collection = self.typed_collection(name, T::options().placement(placement)).await?;
+        let found = collection.documents.collection().options().placement;
         if found != placement {
             return Err(Error::invalid(format!(
                 "collection {name:?} already exists with a different placement ({found})"
             )));
         }
-        Ok(Collection { documents: TypedCollection::new(stored), db: self.clone() })
+        Ok(collection)
     }
 
     /// Returns the names of the collections, in order.
@@ -56,6 +55,13 @@ impl<T: DocumentType + 'static> Collection<T> {
     pub async fn set_schema(&self, schema: Option<Json>) -> Result<()> {
         self.db.if_open()?;
         Ok(self.raw().set_schema(schema).await?)
+    }
+
+    /// Declares kinds that `T` does not show, as within an untagged enum, or forgets those that are
+    /// `None`. The indexes on those fields are rebuilt before this returns.
+    pub async fn set_kinds(&self, kinds: &[(&str, Option<FieldKind>)]) -> Result<()> {
+        self.db.if_open()?;
+        Ok(self.raw().set_kinds(kinds).await?)
     }
 
     /// Removes an index.

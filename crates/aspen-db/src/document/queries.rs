@@ -1,7 +1,5 @@
 //! Single results, pages and plans of document queries.
 
-use aspen_layers::document::TypedCollection;
-
 use super::{
     Collection, Cursor, DocumentType, Explanation, Query, SnapshotCollection, TransactionCollection,
 };
@@ -24,7 +22,7 @@ impl<T: DocumentType + 'static> Collection<T> {
     #[must_use]
     #[doc(alias = "hint")]
     pub fn using_index(&self, name: &str) -> Self {
-        Self { documents: TypedCollection::new(self.raw().using_index(name)), db: self.db.clone() }
+        Self { documents: self.documents.using_index(name), db: self.db.clone() }
     }
 
     /// Returns the first document that matches, or `None`.
@@ -43,7 +41,7 @@ impl<T: DocumentType + 'static> Collection<T> {
         cursor: Option<&Cursor>,
     ) -> Result<Page<T>> {
         self.db.if_open()?;
-        let page = self.raw().find_page(query, size, cursor).await?;
+        let page = self.documents.modelled().find_page(query, size, cursor).await?;
         let documents = page.documents.iter().map(|document| Ok(document.to()?));
         Ok(Page { documents: documents.collect::<Result<_>>()?, cursor: page.cursor })
     }
@@ -51,7 +49,7 @@ impl<T: DocumentType + 'static> Collection<T> {
     /// Describes how [`Collection::find`] would run a query.
     pub async fn explain(&self, query: impl Into<Query>) -> Result<Explanation> {
         self.db.if_open()?;
-        Ok(self.raw().explain(&self.raw().snapshot().await?, query).await?)
+        Ok(self.documents.modelled().explain(&self.raw().snapshot().await?, query).await?)
     }
 }
 
@@ -63,19 +61,19 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
 
     /// Counts the documents that match.
     pub async fn count(&self, query: impl Into<Query>) -> Result<u64> {
-        Ok(self.documents.collection().count(self.tx.raw(), query).await?)
+        Ok(self.documents.modelled().count(self.tx.raw(), query).await?)
     }
 
     /// Describes how [`TransactionCollection::find`] would run a query.
     pub async fn explain(&self, query: impl Into<Query>) -> Result<Explanation> {
-        Ok(self.documents.collection().explain(self.tx.raw(), query).await?)
+        Ok(self.documents.modelled().explain(self.tx.raw(), query).await?)
     }
 }
 
 impl<T: DocumentType + 'static> SnapshotCollection<T> {
     /// Describes how [`SnapshotCollection::find`] would run a query.
     pub async fn explain(&self, query: impl Into<Query>) -> Result<Explanation> {
-        Ok(self.documents.collection().explain(self.snapshot.if_open()?, query).await?)
+        Ok(self.documents.modelled().explain(self.snapshot.if_open()?, query).await?)
     }
 
     /// Returns the first document that matches, or `None`.

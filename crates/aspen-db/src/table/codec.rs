@@ -1,13 +1,13 @@
 //! The stored form of a table's keys and values; `docs/format.md` defines it.
 
-use std::any::type_name;
+use std::any::{TypeId, type_name};
 use std::marker::PhantomData;
 use std::ops::Bound;
 
 use aspen_core::{Key, KeyRange, Value};
 use aspen_layers::Namespace;
 use aspen_layers::table::TableKeys;
-use aspen_layers::tuple::{self, PackElement};
+use aspen_layers::tuple::{self, Element, PackElement, Tuple};
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -47,14 +47,53 @@ impl<K, V> TableCodec<K, V> {
         KeyRange::prefix(self.prefix.clone())
     }
 
-    pub(super) fn range(&self, range: impl KeyBounds<Key: PackElement>) -> Result<KeyRange> {
-        let encode = |bound| match bound {
-            Bound::Included(key) => self.encode_key(key).map(Bound::Included),
-            Bound::Excluded(key) => self.encode_key(key).map(Bound::Excluded),
-            Bound::Unbounded => Ok(Bound::Unbounded),
+    /// Also returns the keys that must not exist: integers and floats sort apart, so a bound of one
+    /// type says nothing about keys of the other.
+    pub(super) fn range(
+        &self,
+        range: impl KeyBounds<Key: PackElement>,
+    ) -> Result<(KeyRange, Vec<KeyRange>)>
+    where
+        K: 'static,
+    {
+        let (mut keys, (start, end)) = (Vec::new(), range.into_bounds());
+        let mut encode = |bound| {
+            let mut encode = |key| self.encode_key(key).inspect(|key| keys.push(key.clone()));
+            match bound {
+                Bound::Included(key) => encode(key).map(Bound::Included),
+                Bound::Excluded(key) => encode(key).map(Bound::Excluded),
+                Bound::Unbounded => Ok(Bound::Unbounded),
+            }
         };
-        let (start, end) = range.into_bounds();
-        Ok(narrow(self.all(), encode(start)?, encode(end)?))
+        let range = narrow(self.all(), encode(start)?, encode(end)?);
+        keys.retain(|_| TypeId::of::<K>() == TypeId::of::<Element>());
+        let others =
+            keys.iter().zip(keys.iter().rev()).map(|(key, other)| self.other_numbers(key, other));
+        Ok((range, others.flatten().collect()))
+    }
+
+    /// Returns the floats beside a bound's integer, or the reverse. In a tuple, that is the first
+    /// element in which the bounds differ, or else the last.
+    fn other_numbers(&self, bound: &[u8], other: &[u8]) -> Option<KeyRange> {
+        let unpack = |key| tuple::unpack::<(Element,)>(self.strip(key)).ok().map(|(it,)| it);
+        let (prefix, element) = match unpack(bound)? {
+            Element::Tuple(tuple) => {
+                let (mut elements, other) = (tuple.into_elements(), unpack(other)?);
+                let other = if let Element::Tuple(other) = &other { other.elements() } else { &[] };
+                elements
+                    .truncate(elements.iter().zip(other).take_while(|(a, b)| a == b).count() + 1);
+                let last = elements.pop()?;
+                (self.leading(Tuple::from_iter(elements)).ok()?.start, last)
+            }
+            element => (self.prefix.clone(), element),
+        };
+        // The type codes of floats, and of integers.
+        let [first, end] = match element {
+            Element::Integer(_) => [0x20, 0x22],
+            Element::Float(_) | Element::Double(_) => [0x0b, 0x1e],
+            _ => return None,
+        };
+        Some(KeyRange::half_open([&prefix[..], &[first]].concat(), [&prefix[..], &[end]].concat()))
     }
 
     /// Returns the range of the tuple keys that have these leading elements.
@@ -70,12 +109,16 @@ impl<K, V> TableCodec<K, V> {
     pub(super) fn starts_with(&self, prefix: impl PackElement) -> Result<KeyRange> {
         let mut start = self.encode_key(prefix)?;
         let element = tuple::unpack(&start[self.prefix.len()..]);
-        if !matches!(element, Ok((tuple::Element::String(_) | tuple::Element::Bytes(_),))) {
+        if !matches!(element, Ok((Element::String(_) | Element::Bytes(_),))) {
             return Err(self.error(format_args!("`starts_with` needs a string or bytes")));
         }
         // Removes the terminator.
         start.pop();
         Ok(KeyRange::prefix(start))
+    }
+
+    fn strip<'a>(&self, key: &'a [u8]) -> &'a [u8] {
+        key.strip_prefix(&self.prefix[..]).unwrap_or(key)
     }
 
     fn error(&self, problem: std::fmt::Arguments<'_>) -> Error {
@@ -97,14 +140,10 @@ impl<K, V: DeserializeOwned> TableCodec<K, V> {
     }
 
     fn describe(&self, key: &[u8]) -> String {
-        match tuple::unpack::<(tuple::Element,)>(self.strip(key)) {
+        match tuple::unpack::<(Element,)>(self.strip(key)) {
             Ok((element,)) => element.to_string(),
             Err(_) => key.escape_ascii().to_string(),
         }
-    }
-
-    fn strip<'a>(&self, key: &'a [u8]) -> &'a [u8] {
-        key.strip_prefix(&self.prefix[..]).unwrap_or(key)
     }
 }
 

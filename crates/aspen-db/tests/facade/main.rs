@@ -13,6 +13,7 @@ mod expiry;
 mod feeds;
 mod jobs;
 mod keys;
+mod kinds;
 mod layers;
 mod scopes;
 mod sharing;

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use aspen_layers::Namespace;
-use aspen_layers::document::{Collection, CollectionOptions, Collections, DocumentIndex};
+use aspen_layers::document::{
+    Collection, CollectionOptions, Collections, DocumentIndex, FieldPath,
+};
+use aspen_layers::{FieldKind, Namespace};
 use aspen_text::documents::parse_placement;
 use aspen_text::fields::{InputError, Object};
 use bytes::Bytes;
@@ -70,22 +72,42 @@ pub(super) async fn list(call: &Call) -> Result<Reply> {
 }
 
 pub(super) async fn describe(call: &Call) -> Result<Reply> {
-    let CollectionOptions { schema, placement, indexes } = open(call).await?.options();
-    Ok(json!({"placement": placement.to_string(), "indexes": indexes, "schema": schema}).into())
+    let documents = open(call).await?;
+    let (CollectionOptions { schema, placement, indexes }, kinds) =
+        (documents.options(), documents.kinds());
+    let placement = placement.to_string();
+    Ok(json!({"placement": placement, "indexes": indexes, "schema": schema, "kinds": kinds}).into())
+}
+
+pub(super) async fn set_kinds(call: &mut Call) -> Result<Reply> {
+    let kinds = parse_kinds(Some(&call.arguments().await?))?;
+    let documents = open(call).await?;
+    documents.set_kinds(&kinds).await.map_err(Problem::of_partial)?;
+    Ok(json!({"kinds": documents.kinds()}).into())
+}
+
+fn parse_kinds(json: Option<&Json>) -> Result<Vec<(String, Option<FieldKind>)>> {
+    let kinds = json.cloned().map(serde_json::from_value::<BTreeMap<String, _>>).transpose();
+    let kinds = kinds.map_err(|error| invalid("kinds", error.to_string()))?.unwrap_or_default();
+    kinds.keys().try_for_each(|path| FieldPath::new(path).map(drop))?;
+    Ok(kinds.into_iter().collect())
 }
 
 pub(super) async fn create(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
-    let body = Object::new("", &body, &["schema", "indexes", "placement"])?;
+    let body = Object::new("", &body, &["schema", "indexes", "placement", "kinds"])?;
+    let kinds = parse_kinds(body.get("kinds"))?;
     let placement = body.text("placement")?.map(parse_placement).transpose();
     let options = CollectionOptions {
         schema: body.get("schema").cloned(),
         indexes: body.list("indexes", parse_index)?,
         placement: placement.map_err(|problem| invalid("placement", problem))?.unwrap_or_default(),
     };
-    Collections::in_namespace(&call.namespace)
-        .create(call.database(), path(call).await?, options)
-        .await?;
+    let collections = Collections::in_namespace(&call.namespace);
+    let documents = collections.create(call.database(), path(call).await?, options).await?;
+    if !kinds.is_empty() {
+        documents.set_kinds(&kinds).await.map_err(Problem::of_partial)?;
+    }
     Ok(json!({}).into())
 }
 

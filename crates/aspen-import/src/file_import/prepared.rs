@@ -66,5 +66,5 @@ async fn document_import(
     let damaged = || ImportError::Invalid("the state file's line_ids are damaged".to_owned());
     let line_ids = LineIds::parse(line_ids).ok_or_else(damaged)?;
     let collection = documents::open_for_checks(database, namespace, collection).await?;
-    Ok(DocumentImport { collection, id_field, line_ids, table: None })
+    Ok(DocumentImport { collection, id_field, line_ids, table: None, kinds: Default::default() })
 }

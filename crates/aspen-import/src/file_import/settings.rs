@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use aspen_core::ClusterId;
-use aspen_layers::Namespace;
 use aspen_layers::document::tabular::ColumnType;
+use aspen_layers::{FieldKind, Namespace};
 
 use crate::error::{check_count, check_decimal_mark};
 use crate::{FileFormat, ImportError, ReadOptions};
@@ -36,6 +36,8 @@ pub struct ImportSettings {
     pub id_field: Option<String>,
     /// The fields to index after the import.
     pub index: Vec<String>,
+    /// The kinds to declare, by the paths of their fields.
+    pub kinds: Vec<(String, FieldKind)>,
     /// Column types that override detection.
     pub types: Vec<(String, ColumnType)>,
     /// Cells that are null, in addition to the empty one. `COLUMN=TEXT` applies to one column.
@@ -82,6 +84,7 @@ impl ImportSettings {
             namespace: Namespace::default(),
             id_field: None,
             index: Vec::new(),
+            kinds: Vec::new(),
             types: Vec::new(),
             nulls: Vec::new(),
             prefix: Vec::new(),
@@ -110,6 +113,7 @@ impl ImportSettings {
             !self.prefix.is_empty() || self.key_column.is_some() || !self.value_column.is_empty();
         let is_for_documents = self.id_field.is_some()
             || !self.index.is_empty()
+            || !self.kinds.is_empty()
             || !self.type_flags().is_empty()
             || self.namespace != Namespace::default();
         let problem = match self.collection {
@@ -118,7 +122,7 @@ impl ImportSettings {
             }
             Some(_) if is_for_keys => "a collection takes no prefix, key_column or value_column",
             None if is_for_documents => {
-                "namespace, id_field, index, types, nulls and decimal_mark require a collection"
+                "namespace, id_field, index, kinds, types, nulls and decimal_mark require a collection"
             }
             _ => return Ok(()),
         };

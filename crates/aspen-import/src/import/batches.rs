@@ -145,7 +145,7 @@ impl BatchBuilder<'_> {
         let content = content.map_err(|error| self.explained(&error))?;
         let record = match (content, &self.options.documents) {
             (Content::Text(text), Some(documents)) => {
-                return Ok((documents.item(&text, line, &mut self.batch.warnings)?, text.len()));
+                return Ok((documents.item(&text, line)?, text.len()));
             }
             (Content::Row(row), Some(documents @ DocumentImport { table: Some(table), .. })) => {
                 if table.is_short(&row, &mut self.rows.cells_min, is_unterminated)?

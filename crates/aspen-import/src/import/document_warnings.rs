@@ -30,7 +30,7 @@ impl DocumentWarnings {
         let Item::Document(id, document, line) = item else { return };
         for name in [ID_COLUMN, "_doc"] {
             let Some(value) = document.get(name) else { continue };
-            let is_id = match value.get("$oid").unwrap_or(value) {
+            let is_id = match value {
                 Json::String(text) => text == id.as_str(),
                 Json::Number(number) => number.to_string() == id.as_str(),
                 _ => false,
@@ -41,10 +41,9 @@ impl DocumentWarnings {
             let mut warning =
                 format!("line {line}: SQL reads the field {name} only as _doc ->> '{name}'");
             if name == ID_COLUMN && !has_chosen_id {
-                let path = if value.get("$oid").is_some() { r#""_id['\$oid']""# } else { name };
                 warning += &format!(
                     "; to make it the id, so that another import replaces these documents, pass \
-                     --id-field {path}"
+                     --id-field {name}"
                 );
             }
             self.warnings.push(warning);

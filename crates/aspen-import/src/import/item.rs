@@ -1,12 +1,16 @@
 //! The items of an import: keys with values, or documents.
 
+use std::sync::Arc;
+
 use aspen_core::{Key, Value};
 use aspen_layers::document::{Collection, DocumentError, DocumentId, FieldPath, parse};
 use aspen_layers::tuple::Uuid;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde_json::Value as Json;
 
 use super::DocumentRows;
+use super::extended_json::{KindsByPath, convert};
 
 /// A record of the input, parsed.
 #[derive(Debug)]
@@ -38,24 +42,30 @@ pub(crate) struct DocumentImport {
     pub(crate) line_ids: LineIds,
     /// The columns, if the input is a table.
     pub(crate) table: Option<DocumentRows>,
+    /// The kinds that the lines so far have shown.
+    pub(crate) kinds: Arc<Mutex<KindsByPath>>,
 }
 
 impl DocumentImport {
     /// The document of a line, checked against the collection's schema. A saved document has its
     /// id beside it.
-    pub(super) fn item(
-        &self,
-        text: &[u8],
-        line: u64,
-        warnings: &mut Vec<String>,
-    ) -> Result<Item, String> {
-        let json = parse(text).map_err(|error| explained(&error, text))?;
-        if written_fields(text) > parsed_fields(&json) {
-            warnings.push(format!("line {line} has a duplicate field; the last one wins"));
+    pub(super) fn item(&self, text: &[u8], line: u64) -> Result<Item, String> {
+        let mut document = parse(text).map_err(|error| explained(&error, text))?;
+        // A path such as `_id['$oid']` names the id as the file has it.
+        let written = self.id_field.as_ref().and_then(|path| id_at(path, &document).ok());
+        let object_id = document["_id"]["$oid"].as_str().map(str::to_owned);
+        if self.id_field.is_none() {
+            document = match saved(document) {
+                Ok((id, saved)) => return self.checked(Some(id), saved, line),
+                Err(document) => document,
+            };
         }
-        let (id, document) = match &self.id_field {
-            Some(path) => (Some(id_at(path, &json)?), json),
-            None => saved(json).map_or_else(|json| (None, json), |(id, saved)| (Some(id), saved)),
+        if text.windows(2).any(|pair| pair == b"\"$") {
+            convert(&mut document, "", &mut self.kinds.lock())?;
+        }
+        let id = match &self.id_field {
+            Some(path) => Some(written.map_or_else(|| id_at(path, &document), Ok)?),
+            None => object_id,
         };
         self.checked(id, document, line)
     }
@@ -71,29 +81,6 @@ impl DocumentImport {
         self.collection.check(&document).map_err(|error| error.to_string())?;
         let id = DocumentId::new(id).map_err(|error| error.to_string())?;
         Ok(Item::Document(id, document, line))
-    }
-}
-
-/// Counts the fields in valid JSON: each has one colon outside of strings.
-fn written_fields(text: &[u8]) -> usize {
-    let (mut bytes, mut is_in_string, mut fields) = (text.iter(), false, 0);
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'\\' => _ = bytes.next(),
-            b'"' => is_in_string = !is_in_string,
-            b':' if !is_in_string => fields += 1,
-            _ => {}
-        }
-    }
-    fields
-}
-
-/// Counts the fields at any depth. The parser limits the depth.
-fn parsed_fields(json: &Json) -> usize {
-    match json {
-        Json::Object(fields) => fields.len() + fields.values().map(parsed_fields).sum::<usize>(),
-        Json::Array(items) => items.iter().map(parsed_fields).sum(),
-        _ => 0,
     }
 }
 
@@ -181,18 +168,6 @@ mod tests {
             "[]",
         ] {
             assert_eq!(saved(other).unwrap_err(), serde_json::from_str::<Json>(other).unwrap());
-        }
-    }
-
-    #[test]
-    fn a_repeated_field_is_noticed_at_any_depth() {
-        for (text, repeated) in [
-            (r#"{"a": 1, "a": 2}"#, 1),
-            (r#"{"a": [{"b": 1, "\u0062": 2}], "b": 3}"#, 1),
-            (r#"{"a:": "\":\\", "b": {"a:": "10:00"}}"#, 0),
-        ] {
-            let parsed = parsed_fields(&serde_json::from_str(text).unwrap());
-            assert_eq!(written_fields(text.as_bytes()) - parsed, repeated, "{text}");
         }
     }
 

@@ -34,9 +34,8 @@
 //! # Stored form
 //!
 //! A document is stored as compact JSON text, which preserves the order of its fields, strings
-//! exactly, and integers from `i64::MIN` to `u64::MAX`; all other numbers are stored as the nearest
-//! `f64`, exactly. If a name occurs twice in an object, the last value is kept. A JSON Patch or
-//! Merge Patch that removes a field moves the object's last field into its place.
+//! exactly, and integers from `i64::MIN` to `u64::MAX`. Other numbers are stored as an `f64`, and
+//! [`parse`] refuses one that would lose digits.
 
 mod build_failure;
 mod bulk;
@@ -44,6 +43,7 @@ mod codec;
 mod collection;
 mod collections;
 mod column_rebuild;
+mod declare;
 mod error;
 mod feed;
 mod field;
@@ -58,18 +58,23 @@ mod listing;
 mod member;
 mod merge;
 mod metadata;
+mod model;
 mod opened;
+mod operand;
 mod operations;
 mod patch;
 mod path;
+mod place;
 mod query_hints;
+mod reading;
+mod resolved;
 mod saved;
 mod schema;
 mod shape;
 mod stored;
 pub mod tabular;
 mod typed;
-mod unknown_fields;
+mod view;
 
 #[doc(hidden)]
 pub use bulk::BulkRun;
@@ -86,7 +91,10 @@ pub use id::{DOCUMENT_ID_BYTES_MAX, DocumentId};
 pub use index::DocumentIndex;
 #[doc(hidden)]
 pub use listing::ListedCollection;
+#[doc(hidden)]
+pub use merge::{as_meant, with_unknown_fields};
 pub use metadata::CollectionOptions;
+pub use model::Model;
 pub use patch::{Operations, PATCH_OPERATIONS_MAX, Patch, PatchError};
 pub use path::{JsonPath, Located};
 pub use saved::SavedCollection;

@@ -12,6 +12,9 @@ pub(crate) const LAYER: &[u8] = b"aspen-documents";
 /// The version of the stored format.
 pub(crate) const FORMAT: u32 = 1;
 
+/// The version if an index has a reading, which Aspen 0.1 could neither search nor maintain.
+pub(crate) const FORMAT_WITH_READINGS: u32 = 2;
+
 pub(crate) fn metadata_key(subspace: &Subspace) -> Result<Key, PackError> {
     header_key(subspace, "documents")
 }

@@ -104,6 +104,10 @@ pub use stored_record::COLLECTION_RECORD_BYTES_MAX;
 
 pub(crate) use catalog::Catalog;
 pub(crate) use collection::CollectionInner;
+#[cfg(feature = "documents")]
+pub(crate) use definition::{SUCCESSOR_SUFFIX, TupleSource};
+#[cfg(feature = "documents")]
+pub(crate) use entry::ENTRIES_OF_RECORD_MAX;
 pub(crate) use entry::{IndexEntry, display_key, field_values};
 pub(crate) use keys::{Keys, packed, partition_of, unpacked};
 #[cfg(feature = "documents")]

@@ -33,6 +33,7 @@ mod ranges;
 mod request;
 mod route;
 mod slow_log;
+mod view;
 
 pub use cursor::Cursor;
 pub use error::QueryError;
@@ -48,3 +49,6 @@ pub use request::{Order, Query};
 
 pub(crate) use hints::QueryHints;
 pub(crate) use ranges::disjoint;
+#[cfg(feature = "documents")]
+pub(crate) use view::Doubt;
+pub(crate) use view::FieldView;

@@ -4,26 +4,32 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aspen_core::{Key, KeyRange, KeyValue, SqlError, Value};
+use serde::Deserialize;
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
 use super::layer_table::{ReadRange, unreadable};
-use crate::Namespace;
 use crate::directory::DirectoryLayer;
 use crate::index::{
     COLLECTION_RECORD_BYTES_MAX, Catalog, FirstPart, IndexEntry, IndexState, Keys, decode_count,
     partition_of,
 };
-use crate::models::document_layout::{FORMAT, LAYER, metadata_key, placement};
+use crate::models::declared::{Declared, Fallback};
+use crate::models::document_layout::{
+    FORMAT, FORMAT_WITH_READINGS, LAYER, metadata_key, placement,
+};
 use crate::models::field_list::FieldList;
 use crate::subspace::Subspace;
 use crate::tuple::Element;
+use crate::{FieldKind, Namespace};
 
 /// An index that has exactly one entry for every document in the query's snapshot.
 pub(super) struct CompleteIndex {
     pub(super) name: String,
     /// The columns of its leading fields.
     pub(super) columns: Vec<usize>,
+    /// The kinds of those columns.
+    pub(super) kinds: Vec<Option<FieldKind>>,
     /// Its entries in each partition.
     pub(super) entries: Vec<Subspace>,
     pub(super) field_count: usize,
@@ -34,7 +40,7 @@ impl CompleteIndex {
     /// Describes the rows themselves as an index without fields.
     pub(super) fn primary(name: &str, entries: Vec<Subspace>) -> Self {
         let (name, columns) = (name.to_owned(), Vec::new());
-        Self { name, columns, entries, field_count: 0, is_unique: false }
+        Self { name, columns, kinds: Vec::new(), entries, field_count: 0, is_unique: false }
     }
 }
 
@@ -42,6 +48,8 @@ pub(super) struct StoredDocuments {
     partitions: Arc<[Keys]>,
     metadata: Json,
     fields_key: Key,
+    /// The kinds and fallbacks of the top-level fields, by their names.
+    pub(super) declared: Declared,
 }
 
 impl StoredDocuments {
@@ -70,13 +78,22 @@ impl StoredDocuments {
         let metadata: Json = fields.into_iter().map(|(name, raw)| (name, parse(raw))).collect();
         let count = metadata["partitions"].as_u64().and_then(|count| count.try_into().ok());
         let count = count
-            .filter(|_| metadata["format"] == FORMAT)
+            .filter(|_| [FORMAT, FORMAT_WITH_READINGS].iter().any(|it| metadata["format"] == *it))
             .ok_or("unknown format")
             .map_err(unreadable(&key))?;
         let partitions =
             Keys::of(directory.subspace(), placement(count)).map_err(unreadable(&key))?;
         let fields_key = FieldList::key(directory.subspace()).map_err(unreadable(&key))?;
-        Ok(Some(Self { partitions, metadata, fields_key }))
+        let key = Declared::key(directory.subspace()).map_err(unreadable(&key))?;
+        let declared = get(&key, read)?.map(|stored| serde_json::from_slice(stored.as_bytes()));
+        let mut declared: Declared =
+            declared.transpose().map_err(unreadable(&key))?.unwrap_or_default();
+        let top_level = |(path, kind): (&String, &FieldKind)| {
+            Some((top_level_field(path)?.to_owned(), kind.family()))
+                .filter(|_| *kind != FieldKind::List)
+        };
+        declared.kinds = declared.kinds.iter().filter_map(top_level).collect();
+        Ok(Some(Self { partitions, metadata, fields_key, declared }))
     }
 
     /// Returns the fields that writers have recorded. Clients before 0.1.3 record none.
@@ -88,13 +105,14 @@ impl StoredDocuments {
         Ok(list.filter(|list| !list.names().is_empty()))
     }
 
-    /// Returns the top-level fields that the schema or an index names.
+    /// Returns the top-level fields that the schema, an index or a model's default names.
     pub(super) fn declared_fields(&self) -> Vec<String> {
         let properties = self.metadata["schema"]["properties"].as_object().into_iter().flatten();
         let indexes = self.metadata["indexes"].as_array().into_iter().flatten();
         let paths = indexes.filter_map(|index| index["fields"].as_array()).flatten();
         let indexed = paths.filter_map(|path| path.as_str()?.split(['.', '[', '@', '$']).next());
-        let mut names: Vec<_> = properties.map(|(name, _)| name.as_str()).chain(indexed).collect();
+        let named = properties.map(|(name, _)| name).chain(self.declared.fallbacks.keys());
+        let mut names: Vec<_> = named.map(String::as_str).chain(indexed).collect();
         names.sort_unstable();
         names.into_iter().map(str::to_owned).collect()
     }
@@ -108,14 +126,21 @@ impl StoredDocuments {
         let usable = |index: &Json| {
             let paths = index["fields"].as_array()?.iter().map(Json::as_str);
             let paths: Vec<&str> = paths.collect::<Option<_>>()?;
-            let columns: Vec<_> =
-                paths.iter().map_while(|path| column_of(top_level_field(path)?)).collect();
-            let is_partial =
-                !index["only"].is_null() || paths.iter().any(|path| path.contains("[*]"));
             let (name, field_count) = (index["name"].as_str()?.to_owned(), paths.len());
+            let places = &self.metadata["readings"][&name]["places"];
+            let column = |path: &&str| {
+                let field = top_level_field(path)?;
+                column_of(field).zip(self.agreed_kind(field, places))
+            };
+            let (columns, kinds): (Vec<_>, _) = paths.iter().map_while(column).unzip();
+            let read =
+                places.as_object().into_iter().flatten().filter_map(|(_, it)| it["path"].as_str());
+            let is_partial = !index["only"].is_null()
+                || paths.iter().copied().chain(read).any(|path| path.contains("[*]"));
             (!is_partial && !columns.is_empty()).then_some(CompleteIndex {
                 name,
                 columns,
+                kinds,
                 entries: Vec::new(),
                 field_count,
                 is_unique: index["unique"] == true,
@@ -138,6 +163,19 @@ impl StoredDocuments {
             });
         }
         Ok(indexes)
+    }
+
+    /// Returns the kind of a field, unless an index with these places reads it otherwise than SQL.
+    fn agreed_kind(&self, field: &str, places: &Json) -> Option<Option<FieldKind>> {
+        let mut places = places.as_object().into_iter().flatten();
+        let place = places.find(|(path, _)| top_level_field(path) == Some(field));
+        let place = place.map_or(&Json::Null, |(_, place)| place);
+        let kind = Option::<FieldKind>::deserialize(&place["kind"]).ok()?;
+        let fallback = Option::<Fallback>::deserialize(&place["fallbacks"][0][1]).ok()?;
+        let Declared { kinds, fallbacks, .. } = &self.declared;
+        let agrees = kind.as_ref() == kinds.get(field)
+            && fallback.is_none_or(|it| Some(&it) == fallbacks.get(field));
+        agrees.then_some(kind)
     }
 
     pub(super) fn primary_index(&self) -> CompleteIndex {

@@ -35,10 +35,7 @@ fn key_from_json(json: &Json, example: &Element) -> Option<Element> {
         (Json::String(text), Element::Integer(_)) => {
             text.parse::<i128>().ok().filter(|number| i64::try_from(*number).is_err())?.into()
         }
-        (Json::String(text), Element::Uuid(_)) => {
-            let number = u128::from_str_radix(&text.replace('-', ""), 16).ok()?;
-            Uuid::from_bytes(number.to_be_bytes()).into()
-        }
+        (Json::String(text), Element::Uuid(_)) => Uuid::parse(text)?.into(),
         (Json::Number(number), Element::Integer(_)) => number.as_i64()?.into(),
         (Json::Bool(truth), Element::Bool(_)) => (*truth).into(),
         (Json::Array(items), Element::Tuple(tuple)) if items.len() == tuple.elements().len() => {

@@ -9,6 +9,9 @@ use std::ops::Range;
 use aspen_core::{KEY_BYTES_MAX, KeyRange, SqlValue};
 
 use super::documents::CompleteIndex;
+use super::kinds::{collation, key_of_form};
+use crate::FieldKind;
+use crate::kind::LOCAL;
 use crate::models::document_layout::{float_tuple, integer_of, integer_tuple};
 use crate::tuple::{self, Element};
 
@@ -17,7 +20,8 @@ pub(super) type ValueRange = (Bound<SqlValue>, Bound<SqlValue>);
 /// The most key ranges of one search.
 const SQL_INDEX_RANGES_MAX: usize = 10_000;
 
-/// The type codes of a string and of a nested tuple, which holds a number.
+/// The type codes of bytes, of a string and of a nested tuple, which holds a number.
+const BYTES_CODE: u8 = 0x01;
 const STRING_CODE: u8 = 0x02;
 const NUMBER_CODE: u8 = 0x05;
 
@@ -46,6 +50,11 @@ pub(super) fn key_ranges(
     for (place, column) in values.iter().enumerate() {
         let mut packed = PackedValues::default();
         match place < index.field_count {
+            true if let Some(Some(kind)) = index.kinds.get(place) => {
+                // The values of other kinds, which SQL compares as it shows them.
+                packed.ranges.push(vec![BYTES_CODE]..vec![STRING_CODE]);
+                column.iter().try_for_each(|range| packed.add_of_kind(*kind, range))?;
+            }
             true => column.iter().try_for_each(|range| packed.add(range))?,
             // The key of a unique entry has no id.
             false if index.is_unique => break,
@@ -103,13 +112,66 @@ impl PackedValues {
                 self.points.push(pack(Element::from(opening))?);
             }
         }
-        for range in [numbers, strings] {
-            if range.end.strip_suffix(AFTER) == Some(&range.start[..]) {
-                self.points.push(range.start);
-            } else if !range.is_empty() {
-                self.ranges.push(range);
+        [numbers, strings].into_iter().for_each(|range| self.push(range));
+        Some(())
+    }
+
+    fn push(&mut self, range: Range<Vec<u8>>) {
+        if range.end.strip_suffix(AFTER) == Some(&range.start[..]) {
+            self.points.push(range.start);
+        } else if !range.is_empty() {
+            self.ranges.push(range);
+        }
+    }
+
+    /// Texts in `range` are sort keys.
+    fn add_of_kind(&mut self, kind: FieldKind, range: &ValueRange) -> Option<()> {
+        if range.0 == Included(SqlValue::Null) {
+            return self.add(range);
+        }
+        let Some((_, sort_key)) = collation(kind) else { return self.add_decimals(range) };
+        let form = |bound: &Bound<SqlValue>, before: &str, after: &str| {
+            let key = match bound {
+                Included(SqlValue::Text(key)) | Excluded(SqlValue::Text(key)) => key,
+                bound => return (*bound == Unbounded).then_some(Unbounded),
+            };
+            (sort_key(key).as_ref() == Some(key)).then(|| match key.split_once('T') {
+                Some((day, _)) if kind == FieldKind::Date => Included(day.into()),
+                _ => bound.clone().map(|_| format!("{before}{key}{after}").into()),
+            })
+        };
+        let forms = |before, after| {
+            region(STRING_CODE, &(form(&range.0, before, after)?, form(&range.1, before, after)?))
+        };
+        if matches!(kind, FieldKind::Date | FieldKind::Uuid) {
+            self.push(forms("", "")?);
+            return Some(());
+        }
+        let (zoned, local, border) = (forms("", "Z")?, forms(LOCAL, "")?, pack(LOCAL.into())?);
+        self.push(zoned.start..zoned.end.min(border.clone()));
+        self.push(local.start.max(border)..local.end);
+        Some(())
+    }
+
+    /// SQL rounds a long decimal to a float, whose form lies just before or after its own.
+    fn add_decimals(&mut self, range: &ValueRange) -> Option<()> {
+        let form = |float: f64| pack(Element::Tuple(float_tuple(float)));
+        let mut bounds = vec![&range.0, &range.1];
+        bounds.dedup();
+        for bound in bounds {
+            let float = match bound {
+                Included(SqlValue::Real(real)) | Excluded(SqlValue::Real(real)) => *real,
+                Included(SqlValue::Integer(it)) | Excluded(SqlValue::Integer(it)) => *it as f64,
+                Unbounded => continue,
+                _ => return None,
+            };
+            // Beyond this, decimals and integers have different forms.
+            (float.abs() < 2_f64.powi(53)).then_some(())?;
+            for (below, above) in [(float.next_down(), float), (float, float.next_up())] {
+                self.ranges.push([&form(below)?, AFTER].concat()..form(above)?);
             }
         }
+        self.push(region(NUMBER_CODE, range)?);
         Some(())
     }
 }
@@ -138,8 +200,9 @@ fn region(code: u8, (low, high): &ValueRange) -> Option<Range<Vec<u8>>> {
 }
 
 /// Returns the SQL value of an indexed one. An index does not hold that of an array or object.
-pub(super) fn sql_value(indexed: Element) -> Option<SqlValue> {
+pub(super) fn sql_value(indexed: Element, kind: Option<FieldKind>) -> Option<SqlValue> {
     Some(match indexed {
+        Element::String(form) if let Some(kind) = kind => SqlValue::Text(key_of_form(kind, &form)),
         Element::Null => SqlValue::Null,
         Element::Bool(truth) => SqlValue::Integer(truth.into()),
         Element::String(text) => SqlValue::Text(text),

@@ -2,6 +2,7 @@
 
 mod clashes;
 mod indexes;
+mod row_source;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -10,16 +11,14 @@ use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 
 use self::clashes::NameClashes;
 use super::documents::{CompleteIndex, StoredDocuments};
-use super::entries::{key_from_sql, key_to_sql};
-use super::entry_ranges::later_types;
-use super::json::{JsonField, field_names, fields, to_sql};
-use crate::Namespace;
+use super::entries::key_from_sql;
+use super::json::{JsonField, fields, to_sql};
+use super::kinds::{self, Collation};
+use crate::models::declared::{Fallback, Missing};
 use crate::models::field_list::{FieldList, integer_id, is_column_name};
 use crate::table::TableKeys;
 use crate::tuple::Element;
-
-/// The number of rows whose fields become columns if no fields are recorded.
-const SAMPLE_ROWS: usize = 100;
+use crate::{FieldKind, Namespace};
 
 /// A blocking read of the first entries of a range in a query's snapshot, up to a limit.
 pub type ReadRange<'a> = &'a dyn Fn(KeyRange, usize) -> Result<Vec<KeyValue>, SqlError>;
@@ -30,6 +29,11 @@ pub struct LayerTable {
     columns: Vec<(String, ColumnSource)>,
     /// The position of each column, by its name in lower case.
     positions: BTreeMap<String, usize>,
+    /// The columns of the fields whose own names SQL cannot tell from another column's.
+    renamed: BTreeMap<String, usize>,
+    kinds: BTreeMap<usize, FieldKind>,
+    /// The columns that a row without their field fills in, with that field's name.
+    fallbacks: Vec<(usize, String, Fallback)>,
     is_sampled: bool,
     /// The last is the primary index.
     indexes: Vec<CompleteIndex>,
@@ -75,7 +79,7 @@ impl LayerTable {
         Self::open_for_query(namespace, name, &BTreeSet::new(), read)
     }
 
-    /// Like [`LayerTable::open`], with the indexes and warnings that concern a query. `names` has
+    /// Like [`LayerTable::open`], with the indexes and name clashes that concern a query. `names` has
     /// the query's identifiers as it spells them, and `*` if it selects all columns.
     ///
     /// # Errors
@@ -87,19 +91,26 @@ impl LayerTable {
         read: ReadRange<'_>,
     ) -> Result<Option<Self>, SqlError> {
         let Some((name, rows)) = RowSource::find(namespace, name, read)? else { return Ok(None) };
-        let (list, is_sampled) = rows.field_list(read)?;
-        let columns = rows.columns(&list, names);
+        let mut kinds = BTreeMap::new();
+        let (list, is_sampled) = rows.field_list(&mut kinds, read)?;
+        let mut columns = rows.columns(&list, names);
+        let renamed = add_hidden_fields(&mut columns, &list);
         let positions: BTreeMap<_, usize> =
             columns.iter().map(|(name, _)| name.to_ascii_lowercase()).zip(0..).collect();
-        let indexed_column = |field: &str| {
-            let position = *positions.get(&field.to_ascii_lowercase())?;
-            let is_named = spellings(names, field).next().is_some();
-            // A column merges the fields that differ only in case, and an index does not.
-            let is_exact = spellings(list.names(), field).all(|listed| listed == field);
-            let source = columns[position].1;
-            let shows_field = source == ColumnSource::Field || source.is_field_or_number();
-            (is_named && is_exact && shows_field).then_some(position)
+        let column_of = |field: &str| {
+            let position = *renamed.get(field).or(positions.get(&field.to_ascii_lowercase()))?;
+            let (name, source) = &columns[position];
+            let shows_field = *source == ColumnSource::Field || source.is_field_or_number();
+            (shows_field && (name == field || renamed.contains_key(field))).then_some(position)
         };
+        let indexed_column =
+            |field: &str| column_of(field).filter(|_| spellings(names, field).next().is_some());
+        let kinds =
+            kinds.iter().filter_map(|(name, kind)| Some((column_of(name)?, *kind))).collect();
+        let fallbacks = rows
+            .fallbacks(&list)
+            .filter_map(|(name, it)| Some((column_of(&name)?, name, it)))
+            .collect();
         let indexes = match &rows {
             RowSource::Documents(documents) => {
                 let stored = documents.indexes(indexed_column, read)?;
@@ -108,7 +119,17 @@ impl LayerTable {
             RowSource::Entries(..) => vec![CompleteIndex::primary("key", Vec::new())],
         };
         let clashes = NameClashes::new(namespace, name, &columns, names, read)?;
-        let table = Self { rows, columns, positions, is_sampled, indexes, clashes };
+        let table = Self {
+            rows,
+            columns,
+            positions,
+            renamed,
+            kinds,
+            fallbacks,
+            is_sampled,
+            indexes,
+            clashes,
+        };
         table.note_listed_clashes(&list, names, read)?;
         Ok(Some(table))
     }
@@ -136,6 +157,12 @@ impl LayerTable {
             _ => "BLOB",
         };
         self.columns.iter().map(|(name, source)| (name.clone(), declared(name, *source))).collect()
+    }
+
+    /// Returns how the texts of a column compare, unless that is by their bytes.
+    #[doc(hidden)]
+    pub fn collation(&self, column: usize) -> Option<Collation> {
+        kinds::collation(*self.kinds.get(&column)?)
     }
 
     /// Returns whether a column holds the id.
@@ -190,33 +217,51 @@ impl LayerTable {
         };
         let mut row: Vec<_> = self.columns.iter().map(without_field).collect();
         for JsonField { name, json } in &fields {
-            let value = to_sql(json);
             let position = match name.bytes().any(|byte| byte.is_ascii_uppercase()) {
                 true => self.positions.get(&name.to_ascii_lowercase()),
                 false => self.positions.get(&**name),
             };
             let Some(&position) = position else {
-                unlisted.extend(is_column_name(name).then(|| (name.to_string(), value)));
+                unlisted.extend(is_column_name(name).then(|| (name.to_string(), to_sql(json))));
                 continue;
             };
-            let (column, _) = &self.columns[position];
-            if self.is_reserved(position) {
-                if value != row[position] && value != as_integer(&row[position]) {
-                    self.clashes.note(position, name);
+            let ((column, source), renamed) = (&self.columns[position], self.renamed.get(&**name));
+            let shown = renamed
+                .copied()
+                .or((name == column && !self.is_reserved(position)).then_some(position));
+            let value = self.value(shown.unwrap_or(position), json);
+            let is_clash = match source {
+                ColumnSource::Id | ColumnSource::IntegerId | ColumnSource::Whole => {
+                    value != row[position] && value != as_integer(&row[position])
                 }
-            } else if name == column {
-                row[position] = value;
-            } else {
+                _ => shown.is_none(),
+            };
+            if is_clash {
                 self.clashes.note(position, name);
-                // A scan must agree with an index, which has only the exact name.
-                let is_indexed = self.indexes.iter().any(|index| index.columns.contains(&position));
-                if !is_indexed && fields.binary_search_by(|it| (*it.name).cmp(column)).is_err() {
-                    row[position] = value;
-                }
+            }
+            if let Some(shown) = shown {
+                row[shown] = value;
             }
         }
+        self.fill_in(&mut row, &fields);
         self.note_missing_id(&fields);
         Ok(row)
+    }
+
+    fn value(&self, column: usize, json: &str) -> SqlValue {
+        self.kinds.get(&column).map_or_else(|| to_sql(json), |kind| kinds::value(*kind, json))
+    }
+
+    /// Gives the fields that a row lacks the values that a model would read.
+    fn fill_in(&self, row: &mut [SqlValue], fields: &[JsonField<'_>]) {
+        let find = |name: &String| fields.binary_search_by(|it| (*it.name).cmp(name)).ok();
+        for (column, _, fallback) in self.fallbacks.iter().filter(|(_, it, _)| find(it).is_none()) {
+            if let Some(at) = fallback.aliases.iter().find_map(find) {
+                row[*column] = self.value(*column, fields[at].json);
+            } else if let Missing::Value(default) = &fallback.missing {
+                row[*column] = self.value(*column, &default.to_string());
+            }
+        }
     }
 
     /// Returns whether a column is one such as `_id`, which never shows a field.
@@ -226,156 +271,33 @@ impl LayerTable {
     }
 }
 
+/// Adds a column such as `name:1` for each field that has none, and returns their positions.
+fn add_hidden_fields(
+    columns: &mut Vec<(String, ColumnSource)>,
+    list: &FieldList,
+) -> BTreeMap<String, usize> {
+    let shown = columns
+        .iter()
+        .filter(|(name, source)| *source == ColumnSource::Field || !name.starts_with('_'));
+    let shown = BTreeSet::from_iter(shown.map(|(name, _)| name));
+    let hidden = Vec::from_iter(list.names().iter().filter(|name| !shown.contains(name)));
+    let mut renamed = BTreeMap::new();
+    for field in hidden {
+        let is_free =
+            |name: &String| spellings(columns.iter().map(|(it, _)| it), name).next().is_none();
+        let name = (1..).map(|number| format!("{field}:{number}")).find(is_free);
+        renamed.insert(field.clone(), columns.len());
+        columns.extend(name.map(|name| (name, ColumnSource::Field)));
+    }
+    renamed
+}
+
 /// Returns the names that SQLite cannot tell apart from `name`.
 fn spellings<'a>(
     names: impl IntoIterator<Item = &'a String>,
     name: &str,
 ) -> impl Iterator<Item = &'a String> {
     names.into_iter().filter(move |other| other.eq_ignore_ascii_case(name))
-}
-
-impl RowSource {
-    /// Opens the table that has a name, or else that name in lower case. Returns the name too.
-    fn find(
-        namespace: &Namespace,
-        name: &str,
-        read: ReadRange<'_>,
-    ) -> Result<Option<(String, Self)>, SqlError> {
-        for name in [name.to_owned(), name.to_ascii_lowercase()] {
-            if let Some(rows) = Self::open(namespace, &name, read)? {
-                return Ok(Some((name, rows)));
-            }
-        }
-        Ok(None)
-    }
-
-    fn open(
-        namespace: &Namespace,
-        name: &str,
-        read: ReadRange<'_>,
-    ) -> Result<Option<Self>, SqlError> {
-        let collection =
-            |name| Ok(StoredDocuments::open(namespace, name, read)?.map(Self::Documents));
-        let table = |name| {
-            let keys = TableKeys::new(namespace, name);
-            let first = read(keys.all(), 1)?.pop().and_then(|entry| keys.decode(&entry.key).ok());
-            let Some(first) = first else { return Ok(None) };
-            let has_one_type = read(later_types(&keys, &first), 1)?.is_empty();
-            Ok::<_, SqlError>(Some(Self::Entries(keys, has_one_type.then_some(first))))
-        };
-        match name.split_once(':') {
-            Some(("collection", name)) => collection(name),
-            Some(("table", name)) => {
-                let empty = || Self::Entries(TableKeys::new(namespace, name), None);
-                Ok(Some(table(name)?.unwrap_or_else(empty)))
-            }
-            _ => match (collection(name)?, table(name)?) {
-                (found, None) | (None, found) => Ok(found),
-                _ => Err(SqlError::InvalidSql(format!(
-                    "ambiguous table name: write \"collection:{name}\" or \"table:{name}\""
-                ))),
-            },
-        }
-    }
-
-    fn ranges(&self) -> Vec<KeyRange> {
-        match self {
-            Self::Documents(documents) => documents.ranges(),
-            Self::Entries(keys, _) => vec![keys.all()],
-        }
-    }
-
-    fn decode(
-        &self,
-        entry: &KeyValue,
-        read: ReadRange<'_>,
-    ) -> Result<(SqlValue, String), SqlError> {
-        let (id, json) = match self {
-            Self::Documents(documents) => {
-                documents.decode(entry, read).map(|(id, json)| (SqlValue::Text(id), json))?
-            }
-            Self::Entries(keys, _) => {
-                let key = keys.decode(&entry.key).map_err(unreadable(&entry.key))?;
-                (key_to_sql(key), entry.value.as_bytes().to_vec())
-            }
-        };
-        Ok((id, String::from_utf8(json).map_err(unreadable(&entry.key))?))
-    }
-
-    /// Lists the fields of the first rows. `id` is the name of the id column.
-    fn sample(&self, id: &str, read: ReadRange<'_>) -> Result<FieldList, SqlError> {
-        let (mut list, mut left) = (FieldList::default(), SAMPLE_ROWS);
-        for range in self.ranges() {
-            if left == 0 {
-                break;
-            }
-            for entry in read(range, left)? {
-                left = left.saturating_sub(1);
-                let (row_id, json) = self.decode(&entry, read)?;
-                field_names(&json).for_each(|name| list.add(&name));
-                let fields = fields(&json).unwrap_or_default();
-                for field in fields.iter().filter(|it| it.name.eq_ignore_ascii_case(id)) {
-                    let field = to_sql(field.json);
-                    list.has_numeric_id |=
-                        matches!(field, SqlValue::Integer(_) | SqlValue::Real(_));
-                    list.differs_from_id |= field != row_id;
-                    list.differs_from_integer_id |= field != as_integer(&row_id);
-                }
-            }
-        }
-        Ok(list)
-    }
-
-    /// Returns the names of the columns for the id and for the whole value.
-    fn built_in_names(&self) -> (&'static str, &'static str) {
-        match self {
-            Self::Documents(_) => ("id", "doc"),
-            Self::Entries(..) => ("key", "value"),
-        }
-    }
-
-    /// Returns the known fields, and whether they come from a sample.
-    fn field_list(&self, read: ReadRange<'_>) -> Result<(FieldList, bool), SqlError> {
-        let (recorded, declared) = match self {
-            Self::Documents(documents) => {
-                (documents.recorded_fields(read)?, documents.declared_fields())
-            }
-            Self::Entries(..) => (None, Vec::new()),
-        };
-        let is_sampled = recorded.is_none();
-        let mut list = recorded.map_or_else(|| self.sample(self.built_in_names().0, read), Ok)?;
-        declared.iter().for_each(|name| list.add(name));
-        Ok((list, is_sampled))
-    }
-
-    fn columns(&self, list: &FieldList, names: &BTreeSet<String>) -> Vec<(String, ColumnSource)> {
-        let (id, whole) = self.built_in_names();
-        // Of the fields that differ only in case, the query means the one that it spells.
-        let spelled: Vec<_> = list.names().iter().filter(|name| names.contains(*name)).collect();
-        let column = |name: &String| {
-            let spelled = spellings(spelled.iter().copied(), name).next();
-            (spelled.unwrap_or(name).clone(), ColumnSource::Field)
-        };
-        let mut columns =
-            vec![(format!("_{id}"), ColumnSource::Id), (format!("_{whole}"), ColumnSource::Whole)];
-        columns.extend(list.names().iter().map(column));
-        columns.push((whole.to_owned(), ColumnSource::Whole));
-        // SQLite cannot tell apart names that differ only in case.
-        let mut lowercase = BTreeSet::new();
-        columns.retain(|(name, _)| lowercase.insert(name.to_ascii_lowercase()));
-        let id_source = match (list.differs_from_id, list.differs_from_integer_id, self) {
-            (false, _, _) => ColumnSource::Id,
-            (true, false, _) => ColumnSource::IntegerId,
-            (true, true, Self::Entries(..)) => ColumnSource::Field,
-            _ if list.has_numeric_id => ColumnSource::FieldOrIntegerId,
-            _ => ColumnSource::FieldOrId,
-        };
-        match columns.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case(id)) {
-            None => columns.insert(0, (id.to_owned(), id_source)),
-            Some((_, source)) => *source = id_source,
-        }
-        columns
-    }
 }
 
 fn as_integer(id: &SqlValue) -> SqlValue {

@@ -34,7 +34,7 @@ pub enum Element {
 
 impl Element {
     /// The name of its type, for messages.
-    pub(super) const fn type_name(&self) -> &'static str {
+    pub(crate) const fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "null",
             Self::Bytes(_) => "bytes",
@@ -151,12 +151,24 @@ macro_rules! from {
 
 from! {
     Bytes => Bytes, Vec<u8> => Bytes,
-    String => String, &str => String,
+    String => String, &str => String, &String => String, char => String,
     Tuple => Tuple,
     Integer => Integer, i8 => Integer, i16 => Integer, i32 => Integer, i64 => Integer,
     i128 => Integer, u8 => Integer, u16 => Integer, u32 => Integer, u64 => Integer,
     u128 => Integer,
     f32 => Float, f64 => Double, bool => Bool, Uuid => Uuid, TupleVersionstamp => Versionstamp,
+}
+
+impl From<usize> for Element {
+    fn from(number: usize) -> Self {
+        (number as u64).into()
+    }
+}
+
+impl From<isize> for Element {
+    fn from(number: isize) -> Self {
+        (number as i64).into()
+    }
 }
 
 impl From<&[u8]> for Element {

@@ -22,6 +22,9 @@ pub enum PackError {
         /// How many it holds.
         found: usize,
     },
+    /// It holds a time that no key can.
+    #[error("a time in a key must be within the years -9999 to 9999")]
+    TimeOutOfRange,
     /// The resulting key is too long or empty.
     #[error(transparent)]
     Key(#[from] InvalidKey),

@@ -12,6 +12,14 @@ impl Uuid {
         Self(bytes)
     }
 
+    /// Parses 32 hexadecimal digits, which may have hyphens between them.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let digits = text.replace('-', "");
+        let is_valid = digits.len() == 32 && !digits.starts_with('+');
+        let number = u128::from_str_radix(&digits, 16).ok().filter(|_| is_valid)?;
+        Some(Self(number.to_be_bytes()))
+    }
+
     /// The bytes.
     pub const fn as_bytes(&self) -> &[u8; 16] {
         &self.0

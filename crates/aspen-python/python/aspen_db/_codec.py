@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
@@ -11,12 +10,12 @@ from typing import Any, Generic
 from uuid import UUID
 
 from aspen_db import _json, _native
-from aspen_db._merging import ABSENT, converted, merged, same
+from aspen_db._json import same
 from aspen_db._models import MISMATCH, build, id_field_of, require_preserved
-from aspen_db._patches import Renaming
+from aspen_db._query import JUNCTIONS, Condition, Where
 from aspen_db._scope import warn
-from aspen_db._translation import Translation
-from aspen_db._types import Document, Id, Page, T
+from aspen_db._shapes import Description
+from aspen_db._types import Document, Id, Page, T, as_list
 from aspen_db.errors import Error, InvalidError
 
 
@@ -53,8 +52,25 @@ class DocumentCodec(Generic[T]):
     def __init__(self, model: Any, id_field: str | None) -> None:
         self.model = model
         self._id_field = id_field or id_field_of(model)
-        self.fills_id = self._id_field == "id"
-        self.translation = Translation(model, self._id_field)
+        described = Description(model, self._id_field) if model or id_field else None
+        self.native = _native.Model(described.json) if described else None
+        self._dumps = described.dumps if described else {}
+
+    def query(
+        self, where: Where, order_by: str | Iterable[str] = (), limit: int | None = None
+    ) -> tuple[Where, list[str], int | None]:
+        """Return a query as the native module takes it."""
+        return self._serialized(where) if self._dumps else where, as_list(order_by), limit
+
+    def _serialized(self, where: Any) -> Any:
+        """Pass the operands of fields that have a form of their own through their serializers."""
+        if not isinstance(where, Condition) or where.operator == "starts with" or not self.native:
+            return where
+        if where.operator in JUNCTIONS:
+            return Condition(where.operator, tuple(map(self._serialized, where.operands)))
+        path, *values = where.operands
+        dump = self._dumps.get(self.native.shape_at(str(path)) or 0, lambda value: value)
+        return Condition(where.operator, (path, *(it if it is None else dump(it) for it in values)))
 
     def decode(self, document: Document) -> T:
         found: Any = document
@@ -66,17 +82,18 @@ class DocumentCodec(Generic[T]):
     def decode_each(self, documents: Iterable[Document | None]) -> list[T | None]:
         return [None if document is None else self.decode(document) for document in documents]
 
-    def decode_page(self, documents: list[Document], cursor: bytes | None) -> Page[T]:
-        text = base64.urlsafe_b64encode(cursor).decode().rstrip("=") if cursor else None
-        return Page(map(self.decode, documents), text)
+    def decode_page(self, documents: list[Document], cursor: str | None) -> Page[T]:
+        return Page(map(self.decode, documents), cursor)
 
     def encode(
-        self, value: Any, id: Id | None, generate_id: Callable[[], str], stored: Any = ABSENT
+        self, value: Any, id: Id | None, generate_id: Callable[[], str], stored: Any = None
     ) -> tuple[str, Any]:
         """Return the id and the JSON of a document that is about to replace `stored`."""
-        if not self.model and not self._id_field:
+        if not self.native:
             return generate_id() if id is None else id_text(id), value
-        fields = self._json_of(Renaming().value(self.translation.shape, value))
+        fields = self._json_of(value)
+        if self.model and isinstance(value, Mapping):
+            fields = self.native.with_stored_names(fields)
         if not isinstance(fields, dict):
             raise InvalidError(f"a document is a JSON object, not {type(value).__name__}")
         own = fields.get(self._id_field)
@@ -99,7 +116,7 @@ class DocumentCodec(Generic[T]):
     def _as_meant(self, fields: Any, id: str, stored: Any, read: T) -> Any:
         """Convert "7" to 7 if the model does, because indexes and queries see what is stored."""
         meant = self._json_of(read)
-        exact = converted(fields, stored, meant)
+        exact = _native.as_meant(fields, stored, meant)
         if self._id_field:
             exact[self._id_field] = fields[self._id_field]
         # A validator may change a value again at each read.
@@ -135,44 +152,15 @@ class DocumentCodec(Generic[T]):
 
     def _keeping_unknown(self, stored: Document, before: Any, after: Document) -> Any:
         """Add the fields that another version of the application has written, at any depth."""
-        kept = merged(stored, before, after)
-        if same(kept, after):
-            return after
-        wanted = self._json_of(self.decode(after))
+        return _native.with_unknown_fields(
+            stored, before, after, lambda fields: self._read(fields, stored.id)
+        )
 
-        def is_right(fields: Any) -> bool:
-            # A validator may change a value again at each read.
-            read = self._read(fields, stored.id)
-            return read is not None and all(
-                same(read.get(name), value) or same(read.get(name), after.get(name))
-                for name, value in wanted.items()
-            )
-
-        if is_right(kept):
-            return kept
-        # The model reads some of them under another name, so they would undo the change.
-        return after | {
-            name: value for name, value in kept.items() if is_right(after | {name: value})
-        }
-
-    def patch(self, patch: Mapping[str, Any] | list[Any], *, converts: bool = True) -> Any:
-        """Return a patch as the native module takes it: with stored names and, by type, values."""
-        if not self.model:
-            return patch
-
-        def unknown(path: str) -> None:
-            if path.removeprefix("/") != self._id_field:
-                self.translation.warn_of_unknown(path, "patch")
-
-        renaming, shape = Renaming(unknown, converts), self.translation.shape
-        if isinstance(patch, list | tuple):
-            return _json.typed([renaming.operation(shape, operation) for operation in patch])
-        return _json.typed(renaming.value(shape, patch))
-
-    def patched(self, stored: Document, patch: Mapping[str, Any] | list[Any]) -> Document:
-        # The model converts the result, and its validators expect the values as given.
-        patch = self.patch(patch, converts=False)
-        fields = _native.Collection.patched(stored, patch)
+    def patched(
+        self, handle: _native.Collection, stored: Document, patch: Mapping[str, Any] | list[Any]
+    ) -> Document:
+        patch = _json.typed(patch) if self.model else patch
+        fields = handle.patched(stored, patch)
         if not isinstance(fields, dict):
             raise InvalidError("the patched document is not a JSON object")
         revised = self._revised(stored, fields)
@@ -181,7 +169,7 @@ class DocumentCodec(Generic[T]):
             return revised
         # The model may read a former name in place of a patched field.
         try:
-            meant = self._revised(stored, _native.Collection.patched(before, patch))
+            meant = self._revised(stored, handle.patched(before, patch))
         except Error:
             return revised
         wanted = self._read(meant, stored.id)
@@ -197,7 +185,7 @@ class DocumentCodec(Generic[T]):
         former = [name for name in stored if before and name not in before and name in fields]
         if not former or (read := self._read(fields, stored.id)) is None:
             return fields
-        changed = {it for it in fields if not same(fields[it], stored.get(it, ABSENT))}
+        changed = {it for it in fields if it not in stored or not same(fields[it], stored[it])}
         undone = {it for it in changed & before.keys() if same(read.get(it), before[it])}
         for name in former if undone else ():
             rest = {other: value for other, value in fields.items() if other != name}
@@ -228,19 +216,12 @@ def id_text(id: Id) -> str:
     return str(id)
 
 
-def decode_cursor(text: str | None) -> bytes | None:
-    try:
-        return None if text is None else base64.urlsafe_b64decode(text + "==")
-    except ValueError:
-        raise InvalidError("`after` is not the cursor of a page") from None
-
-
 def _check_read_back(model: Any, written: Any, read: Any) -> None:
     # Another class with the model's fields, such as a request's body, is converted on purpose.
     if model is None or (type(read) is model and not isinstance(written, type(read))):
         return
     try:
-        require_preserved(written, read)
+        require_preserved(written, read, model)
     except ValueError as error:
         raise InvalidError(f"cannot store the value: {error}") from None
 

@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import Any, Generic, TypeAlias
 
 from aspen_db._types import Change, Duration, K, V
+from aspen_db.errors import InvalidError
 
 # A key, its value, whether it was deleted and its previous value; the position if a transaction
 # ends here; and whether a batch does.
@@ -31,8 +32,22 @@ class Batch(Generic[K, V]):
 def decode_change(
     decode: Callable[[Any], V], key: K, value: Any, deleted: bool, previous: Any, position: str
 ) -> Change[K, V]:
-    earlier = None if previous is None else decode(previous)
-    return Change(key, None if deleted else decode(value), deleted, position, earlier)
+    current = None if deleted else decode(value)
+    try:
+        earlier = None if previous is None else decode(previous)
+    except InvalidError as error:
+        return _Migration(key, current, deleted, position, error)
+    return Change(key, current, deleted, position, earlier)
+
+
+class _Migration(Change[K, Any]):
+    """A change whose previous value no longer fits the model, so that reading it raises."""
+
+    def __getattribute__(self, name: str) -> Any:
+        found = object.__getattribute__(self, name)
+        if name == "previous":
+            raise InvalidError(f"cannot read the previous value: {found}")
+        return found
 
 
 def countdown(timeout: Duration | None) -> Iterator[Duration | None]:

@@ -121,3 +121,21 @@ def _encoder(simplify: Callable[[Any], Any]) -> Callable[[object], str]:
 encode = _encoder(_simplify)
 encode_document = _encoder(_simplify_for_queries)
 raw_decode = json.JSONDecoder().raw_decode
+
+
+def is_scalar(value: Any) -> bool:
+    return value is None or type(value) in (str, int, float, bool)
+
+
+def plain(value: Any) -> Any:
+    """Return a value as it would be read from a document."""
+    return value if is_scalar(value) else json.loads(encode_document(value))
+
+
+def same(one: Any, other: Any) -> bool:
+    """Compare JSON values. In Python, True equals 1."""
+    if isinstance(one, dict) and isinstance(other, dict):
+        return one.keys() == other.keys() and all(same(one[name], other[name]) for name in one)
+    if isinstance(one, list) and isinstance(other, list):
+        return len(one) == len(other) and all(map(same, one, other))
+    return isinstance(one, bool) == isinstance(other, bool) and bool(one == other)

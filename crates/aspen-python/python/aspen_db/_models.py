@@ -3,6 +3,8 @@
 import base64
 import dataclasses
 import functools
+import inspect
+import itertools
 import json
 import typing
 from collections import abc
@@ -14,7 +16,7 @@ from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, TypeVar, Union
 from uuid import UUID
 
-from aspen_db._json import is_pydantic
+from aspen_db._json import is_pydantic, is_scalar
 
 # The exceptions that mean that a value does not fit a type.
 MISMATCH = (TypeError, ValueError, ArithmeticError)
@@ -44,8 +46,6 @@ _SEQUENCES: dict[object, type] = {
     abc.Sequence: list,
     abc.Set: frozenset,
 }
-
-_class_hints = functools.lru_cache(maxsize=1024)(typing.get_type_hints)
 
 
 def build(kind: Any, value: Any) -> Any:
@@ -78,10 +78,13 @@ def build(kind: Any, value: Any) -> Any:
     return _named(kind, value)
 
 
-def require_preserved(written: Any, read: Any) -> None:
-    """Raise ValueError if an object was read back as another class, or without a field."""
-    parts: abc.Iterable[tuple[Any, Any]] = ()
-    if names := _field_names(type(written)):
+def require_preserved(written: Any, read: Any, annotation: Any) -> None:
+    """Raise ValueError if a value was read back as another class, or without a field."""
+    parts: abc.Iterable[tuple[Any, Any, Any]] = ()
+    if type(written) in SCALARS and not is_scalar(written):
+        if type(read) is not type(written) and _mentions(annotation, type(written)):
+            raise ValueError(f"{written!r} would be read back as {read!r}; use two fields")
+    elif names := _field_names(type(written)):
         if not _field_names(type(read)):
             return
         if not isinstance(written, type(read)):
@@ -89,13 +92,28 @@ def require_preserved(written: Any, read: Any) -> None:
             raise ValueError(f"{mistake}; tell them apart with a Literal field")
         if is_pydantic(type(read)):
             _require_fields_read(written, read)
-        parts = [(getattr(written, name, None), getattr(read, name, None)) for name in names]
+        types = _field_types(type(read))
+        parts = [(getattr(written, it, None), getattr(read, it, None), types.get(it)) for it in names]
     elif isinstance(written, abc.Mapping) and isinstance(read, abc.Mapping):
-        parts = [(item, read.get(key)) for key, item in written.items()]
+        parts = [(item, read[key], annotation) for key, item in written.items() if key in read]
     elif isinstance(written, list | tuple) and isinstance(read, list | tuple):
-        parts = zip(written, read, strict=False)
+        parts = zip(written, read, itertools.repeat(annotation), strict=False)
     for part in parts:
         require_preserved(*part)
+
+
+def _mentions(annotation: Any, kind: type) -> bool:
+    return annotation is kind or any(_mentions(it, kind) for it in typing.get_args(annotation))
+
+
+@functools.lru_cache(maxsize=1024)
+def _field_types(kind: Any) -> dict[str, Any]:
+    if is_pydantic(kind):
+        return {name: field.annotation for name, field in kind.model_fields.items()}
+    # Pydantic resolves more annotations of a nested class than `typing` does.
+    with suppress(NameError):
+        return hints(kind)
+    return {}
 
 
 def _field_names(kind: Any) -> list[str]:
@@ -164,9 +182,10 @@ def _fields(kind: Any, value: Any) -> dict[str, Any]:
 
 def hints(kind: Any) -> dict[str, Any]:
     """Return the types of a class's fields, with the arguments of a generic class filled in."""
-    origin: Any = typing.get_origin(kind)
-    if origin is None:
-        return _class_hints(kind)
+    origin: Any = typing.get_origin(kind) or kind
+    found = _inherited_hints(origin)
+    if origin is kind:
+        return found
     given = dict(zip(origin.__parameters__, typing.get_args(kind), strict=False))
 
     def fill(hint: Any) -> Any:
@@ -175,7 +194,17 @@ def hints(kind: Any) -> dict[str, Any]:
         variables = getattr(hint, "__parameters__", ()) if typing.get_origin(hint) else ()
         return hint[tuple(map(fill, variables))] if variables else hint
 
-    return {name: fill(hint) for name, hint in _class_hints(origin).items()}
+    return {name: fill(hint) for name, hint in found.items()}
+
+
+@functools.lru_cache(maxsize=1024)
+def _inherited_hints(kind: Any) -> dict[str, Any]:
+    """Return the types of a class's fields, with the arguments that it gives to its bases."""
+    found, own = typing.get_type_hints(kind), inspect.get_annotations(kind)
+    for base in reversed(vars(kind).get("__orig_bases__", kind.__bases__)):
+        if dataclasses.is_dataclass(typing.get_origin(base) or base):
+            found |= {name: hint for name, hint in hints(base).items() if name not in own}
+    return found
 
 
 def _one_of(kinds: tuple[Any, ...], value: Any) -> Any:

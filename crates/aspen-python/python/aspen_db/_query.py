@@ -15,8 +15,6 @@ from aspen_db._types import as_list
 Scalar: TypeAlias = str | float | bool | Decimal | date | time | timedelta | UUID | Enum | None
 
 JUNCTIONS = ("and", "or", "not")
-# The native module refuses deeper conditions.
-DEPTH_MAX = 32
 
 
 @dataclass(frozen=True)

@@ -44,7 +44,8 @@ class Change(Generic[K, V]):
 
     A watch that resumes after `position` misses nothing. Unless this is the last change of its
     transaction, that watch starts with the whole transaction again. `previous` is the earlier
-    value, if the watch asked for it and the key existed.
+    value, if the watch asked for it and the key existed. Reading it raises InvalidError if it
+    does not fit the model.
     """
 
     key: K

@@ -2,6 +2,7 @@
 //!
 //! SQLite reports the names that it cannot resolve, so no SQL is parsed here.
 
+mod ambiguities;
 mod conditions;
 mod cursor;
 mod index_search;
@@ -16,7 +17,6 @@ mod plan;
 mod resolve;
 mod sorted_rows;
 mod table;
-mod warnings;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -44,6 +44,9 @@ type ValueRange = (Bound<SqlValue>, Bound<SqlValue>);
 /// A blocking read of the first entries of a range in the query's snapshot, up to a limit. It
 /// returns fewer if they are large.
 pub type ReadSnapshot<'a> = &'a dyn Fn(KeyRange, usize) -> Result<Vec<KeyValue>, SqlError>;
+
+/// The name of a collation, and the function that gives a text's sort key if it has one.
+pub type Collation = (&'static str, fn(&str) -> Option<String>);
 
 /// A table that has one row for each key in some ranges.
 pub trait NamedTable: Send + Sync {
@@ -84,13 +87,19 @@ pub trait NamedTable: Send + Sync {
         false
     }
 
-    /// Returns the warnings about the table and the rows that were decoded so far.
-    fn warnings(&self) -> Vec<String> {
-        Vec::new()
+    /// Returns why a name in the query has no single meaning, by the rows that were decoded so far.
+    fn ambiguity(&self) -> Option<String> {
+        None
     }
 
-    /// Returns a warning about the rows so far that matters only if the query has read this column.
-    fn column_warning(&self, _column: usize) -> Option<String> {
+    /// Like [`NamedTable::ambiguity`], for a column that the query has read.
+    fn column_ambiguity(&self, _column: usize) -> Option<String> {
+        None
+    }
+
+    /// Returns how the texts of a column compare, unless that is by their bytes. The methods of
+    /// indexes then take and return sort keys.
+    fn collation(&self, _column: usize) -> Option<Collation> {
         None
     }
 
@@ -150,7 +159,8 @@ pub(super) fn run_once(
         return Ok(None);
     }
     let (connection, views) = tables.connect()?;
-    answer(connection, views, request, session.reply_revision()?, &session.stop).map(Some)
+    let reply = answer(connection, views, request, session.reply_revision()?, &session.stop)?;
+    tables.refuse_ambiguity().map(|()| Some(reply))
 }
 
 fn read(session: &QuerySession, range: KeyRange, limit: usize) -> Result<Vec<KeyValue>, SqlError> {

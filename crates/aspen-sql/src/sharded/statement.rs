@@ -79,7 +79,7 @@ impl<'a> StatementRun<'a> {
             session.all_revisions()?;
         }
         let text = QueryText::new(&request.query, parameters);
-        let mut may_widen = text.has_star() && position.is_none();
+        let mut may_widen = position.is_none();
         let added = position.as_ref().map_or(&[][..], |position| &position.added_columns[..]);
         let mut tables = NamedTables::new(session, has_shard_column, &request.query, text);
         tables.resolve(open, added)?;
@@ -131,8 +131,8 @@ impl<'a> StatementRun<'a> {
             if may_widen && !self.has_paused && tables.widen(continues)? {
                 return Ok(None);
             }
-            let mut page =
-                SqlPage { reply: rows.finish(), warnings: tables.warnings(), next: None };
+            tables.refuse_ambiguity()?;
+            let mut page = SqlPage { reply: rows.finish(), warnings: Vec::new(), next: None };
             page.reply.truncated = pending.is_some();
             if pending.is_some() && is_paged {
                 page.next = Some(SqlPosition {

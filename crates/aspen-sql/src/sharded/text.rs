@@ -1,11 +1,11 @@
 //! The names and simple comparisons in a query's text.
 //!
 //! SQLite does not expose its syntax tree, so these come from the tokens alone. They are hints for
-//! warnings, estimates and the choice of columns, and never decide which rows match.
+//! refusals, estimates and the choice of columns, and never decide which rows match.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aspen_core::SqlParameters;
+use aspen_core::{SqlError, SqlParameters};
 use rusqlite::types::ValueRef;
 
 use super::super::math::Number;
@@ -16,6 +16,9 @@ use super::ShardedSql;
 pub(super) const NUMBER: u8 = 1;
 pub(super) const TEXT: u8 = 2;
 pub(super) const NUMERIC_TEXT: u8 = 4;
+/// A date and a time with a `T` between them, and with the space that SQLite writes.
+pub(super) const ISO_TIME: u8 = 8;
+pub(super) const SQLITE_TIME: u8 = 16;
 
 const LONG_SYMBOLS: [&str; 10] = ["->>", "->", "||", "<<", ">>", "<=", ">=", "<>", "!=", "=="];
 
@@ -35,6 +38,13 @@ pub(super) fn type_flags(value: ValueRef<'_>) -> u8 {
         ValueRef::Integer(_) | ValueRef::Real(_) => NUMBER,
         ValueRef::Text([b'0'..=b'9' | b'-' | b'+', ..]) if Number::of(value).is_some() => {
             TEXT | NUMERIC_TEXT
+        }
+        ValueRef::Text([_, _, _, _, b'-', _, _, b'-', _, _, between, _, _, b':', ..]) => {
+            match between {
+                b'T' => TEXT | ISO_TIME,
+                b' ' => TEXT | SQLITE_TIME,
+                _ => TEXT,
+            }
         }
         ValueRef::Text(_) => TEXT,
         ValueRef::Null | ValueRef::Blob(_) => 0,
@@ -170,6 +180,23 @@ impl QueryText {
         })
     }
 
+    /// Returns the unqualified names in each subquery that names a table.
+    pub(super) fn subqueries_of(&self, table: &str) -> Vec<BTreeSet<&str>> {
+        let (mut open, mut found) = (Vec::<(BTreeSet<&str>, bool)>::new(), Vec::new());
+        for token in &self.tokens {
+            if token.is(&["("]) {
+                open.push(Default::default());
+            } else if let Some((names, has_table)) = open.pop_if(|_| token.is(&[")"])) {
+                open.last_mut().into_iter().for_each(|(outer, _)| outer.extend(&names));
+                found.extend(has_table.then_some(names));
+            } else if let (SqlToken::Name(name, None), Some(innermost)) = (token, open.last_mut()) {
+                innermost.0.insert(name);
+                innermost.1 |= token.is(&[table]);
+            }
+        }
+        found
+    }
+
     /// Returns whether the query may need only the first rows of an order. To read all of them, a
     /// scan and a sort are faster than an index.
     pub(super) fn may_stop_early(&self) -> bool {
@@ -202,6 +229,34 @@ impl QueryText {
     }
 }
 
+/// Refuses an order between a key's value and a number, which SQLite would compare as text.
+pub(crate) fn refuse_number_against_value(
+    query: &str,
+    parameters: &SqlParameters,
+    has_other_tables: bool,
+) -> Result<(), SqlError> {
+    let text = QueryText::new(query, parameters);
+    let views =
+        Vec::from_iter(["kv", "kv_raw", "kv_history"].into_iter().flat_map(|it| text.aliases(it)));
+    let has_other_values = has_other_tables
+        || text.defines("value")
+        || text.names.iter().any(|name| name.ends_with("_each") || name.ends_with("_tree"));
+    let is_refused = |SimpleComparison { left, right, is_ordering }: &SimpleComparison| {
+        let is_value = match left {
+            SqlToken::Name(_, Some(table)) => views.iter().any(|alias| alias.is(&[table])),
+            _ => !views.is_empty() && !has_other_values,
+        };
+        *is_ordering
+            && is_value
+            && left.is(&["value"])
+            && matches!(right, SqlToken::Literal(NUMBER) | SqlToken::Parameter(NUMBER))
+    };
+    (!text.comparisons.iter().any(is_refused)).ok_or_else(|| {
+        let problem = "`value` holds text, but the query compares it with a number; write CAST(value AS NUMERIC) or counter(value) to compare by value";
+        SqlError::InvalidSql(problem.to_owned())
+    })
+}
+
 fn names(tokens: &[SqlToken]) -> BTreeSet<String> {
     let name = |pair: &[SqlToken]| match &pair[1] {
         SqlToken::Name(name, _) => Some(name.clone()),
@@ -223,6 +278,9 @@ fn operands<'a>(
     let mut after = after.iter().skip_while(|token| token.is(&fillers));
     let (left, right, following) = (before.next()?, after.next()?, after.next());
     let is_call = following.is_some_and(|token| token.is(&["("]));
+    if is_call && right.is(&["datetime"]) || right.is(&["current_timestamp"]) {
+        return left.is_operand(before.next()).then_some((left, &COMPUTED_TIME));
+    }
     let is_computed = right.is(&["-"])
         || is_call && right.is(&NUMBER_FUNCTIONS)
         || following.is_some_and(|token| token.is(&NUMBER_OPERATORS));
@@ -232,6 +290,7 @@ fn operands<'a>(
 
 /// Stands for any expression whose result is a number.
 static COMPUTED_NUMBER: SqlToken = SqlToken::Literal(NUMBER);
+static COMPUTED_TIME: SqlToken = SqlToken::Literal(TEXT | SQLITE_TIME);
 
 /// Gives the `value` in `SELECT value FROM json_each(?)` the type of the list's first item.
 fn type_list_items(tokens: &mut [SqlToken], argument: Option<ValueRef<'_>>) {

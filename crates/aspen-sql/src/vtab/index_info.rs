@@ -49,9 +49,17 @@ impl IndexInfo<'_> {
     }
 
     pub fn constraints(&self) -> impl Iterator<Item = IndexConstraint<'_>> {
+        self.collated_constraints(|_| None)
+    }
+
+    /// Like [`IndexInfo::constraints`], where some columns compare by a collation of their own.
+    pub(crate) fn collated_constraints(
+        &self,
+        own: impl Fn(c_int) -> Option<&'static str>,
+    ) -> impl Iterator<Item = IndexConstraint<'_>> {
         let all = unsafe { items((*self.0).aConstraint, (*self.0).nConstraint) };
         let usable = all.iter().enumerate().filter(|(_, constraint)| constraint.usable != 0);
-        usable.filter_map(|(place, constraint)| unsafe {
+        usable.filter_map(move |(place, constraint)| unsafe {
             let (operator, number) = (operator(constraint.op)?, c_int::try_from(place).ok()?);
             let collation = ffi::sqlite3_vtab_collation(self.0, number);
             let collation = (!collation.is_null()).then(|| CStr::from_ptr(collation))?;
@@ -64,7 +72,8 @@ impl IndexInfo<'_> {
             let is_list = ffi::sqlite3_vtab_in(self.0, number, -1) != 0;
             let found =
                 IndexConstraint { place, column: constraint.iColumn, operator, constant, is_list };
-            collation.to_bytes().eq_ignore_ascii_case(b"BINARY").then_some(found)
+            let wanted = own(constraint.iColumn).unwrap_or("BINARY");
+            collation.to_bytes().eq_ignore_ascii_case(wanted.as_bytes()).then_some(found)
         })
     }
 

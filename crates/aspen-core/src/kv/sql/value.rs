@@ -68,3 +68,42 @@ impl From<f64> for SqlValue {
         if number.is_nan() { Self::Null } else { Self::Real(number) }
     }
 }
+
+macro_rules! integers {
+    ($($type:ty),*) => {
+        $(impl From<$type> for SqlValue {
+            /// As in SQLite, an integer beyond the signed 64-bit range becomes a float.
+            fn from(number: $type) -> Self {
+                let number = number as i128;
+                i64::try_from(number).map_or(Self::Real(number as f64), Self::Integer)
+            }
+        })*
+    };
+}
+
+integers!(bool, i8, i16, i32, isize, u8, u16, u32, u64, usize);
+
+impl From<f32> for SqlValue {
+    /// Uses the number's shortest digits, as a field of its kind does.
+    fn from(number: f32) -> Self {
+        number.to_string().parse::<f64>().map_or(Self::Null, Self::from)
+    }
+}
+
+impl From<&String> for SqlValue {
+    fn from(text: &String) -> Self {
+        Self::Text(text.clone())
+    }
+}
+
+impl From<Vec<u8>> for SqlValue {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self::Blob(bytes.into())
+    }
+}
+
+impl<T: Into<Self>> From<Option<T>> for SqlValue {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Self::Null, Into::into)
+    }
+}

@@ -32,7 +32,7 @@ async fn compare(db: &Aspen, table: &str, column: &str) {
             format!("SELECT {extreme}({column}) {rows}"),
             format!("SELECT count(*) {rows}"),
         ] {
-            let found = db.sql(&query).await.expect(&query);
+            let found = db.sql(knowing_types(&query)).await.expect(&query);
             assert_eq!(found.rows(), expected(&plain, &query), "{query}");
         }
     }
@@ -85,10 +85,13 @@ async fn an_index_on_integer_ids_agrees_with_plain_sqlite() {
     let stored = collection(&db, "c", Placement::Local { partitions: 2 }, documents).await;
     stored.create_index(index(&["id"]), drop).await.unwrap();
     compare(&db, "c", "id").await;
-    // The index has null where the column shows the id. Then a field differs from the id.
-    for (id, fields) in [("7", json!({})), ("x", json!({"id": 7.5}))] {
+    // The index has null where the column shows the id.
+    let insert = async |id: &str, fields: Json| {
         let id = DocumentId::new(id).unwrap();
         db.database().run(async |tx| stored.insert(&tx, &id, &fields).await).await.unwrap();
-        compare(&db, "c", "id").await;
-    }
+    };
+    insert("7", json!({})).await;
+    compare(&db, "c", "id").await;
+    insert("x", json!({"id": 7.5})).await;
+    fails(&db, "SELECT id FROM c WHERE id = 7", "only some documents").await;
 }

@@ -9,12 +9,12 @@ use super::*;
 /// Values on which the orders of SQL and of an index differ.
 pub(super) const VALUES: &str = r#"[null, true, false, 0, -0.0, 1, 1.0, 1.5, -3, 2, 1e300, 9007199254740992,
     9007199254740993, 9223372036854775807, 9223372036854775809, "", "1", "01", "2", "a", "A", "ab",
-    "a\u0000b", "é", "[", "[1]", "z", [], [1], {}, {"x": 1}]"#;
+    "a\u0000b", "é", "[", "[1]", "z", {}, {"x": 1}]"#;
 
-pub(super) struct Dice(pub(super) u64);
+pub(crate) struct Dice(pub(crate) u64);
 
 impl Dice {
-    pub(super) fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+    pub(crate) fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         choices[(self.0 >> 33) as usize % choices.len()].clone()
     }
@@ -67,7 +67,11 @@ async fn compare(seed: u64, queries: usize) {
             SqlParameters::named(["a", "b", "c"].map(|name| (name, dice.pick(&bound))));
         let rows = async |table: &str, on: &str| {
             let query = format!("SELECT o.id, c.id FROM o {join} JOIN {table} c ON {on}");
-            db.sql_with(&query, parameters.clone()).await.expect(&query).rows().to_vec()
+            db.sql_with(knowing_types(&query), parameters.clone())
+                .await
+                .expect(&query)
+                .rows()
+                .to_vec()
         };
         // The function hides the condition from the planner.
         let (found, scanned) =
@@ -96,8 +100,7 @@ async fn an_index_reads_only_matching_documents() {
     for fields in [&["n"][..], &["kind", "code"]] {
         stored.create_index(index(fields), drop).await.unwrap();
     }
-    let none = db.sql("SELECT n FROM c WHERE kind = 'a' AND code < 11").await.unwrap();
-    assert!(none.rows().is_empty() && none.warnings()[0].contains("`code` of `c` holds text"));
+    fails(&db, "SELECT n FROM c WHERE kind = 'a' AND code < 11", "`code` of `c` holds text").await;
     for id in ["6", "8"] {
         db.put(stored.subspace().pack(&(1, id)).unwrap().as_bytes(), "damaged").await.unwrap();
     }
@@ -118,7 +121,7 @@ async fn an_index_reads_only_matching_documents() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_hides_no_warning_about_a_column_of_mixed_types() {
+async fn an_index_hides_no_error_about_a_column_of_mixed_types() {
     let db = open(3).await;
     let mut documents = Vec::from_iter((0..40).map(|n| {
         (n, json!({"month": n % 12, "code": format!("{n:02}"), "kind": "a", "day": n, "n": n}))
@@ -129,22 +132,22 @@ async fn an_index_hides_no_warning_about_a_column_of_mixed_types() {
     for fields in [&["month"][..], &["code"], &["kind", "day"], &["n"]] {
         stored.create_index(index(fields), drop).await.unwrap();
     }
-    for (condition, warnings) in [
-        ("month = 3", 1),
-        ("month <= 3", 1),
-        ("month IN (3, 4)", 1),
-        ("code = '07'", 1),
-        ("code > '05'", 1),
-        ("kind = 'a' AND day = 3", 1),
-        ("kind = 'b' AND day = 3 OR kind = 'a' AND day = 4", 1),
-        ("n = 500 OR n = '3'", 1),
-        ("kind = 'b' AND day = 3", 0),
-        ("n = 3", 0),
-        ("n < 3", 0),
+    for (condition, is_refused) in [
+        ("month = 3", true),
+        ("month <= 3", true),
+        ("month IN (3, 4)", true),
+        ("code = '07'", true),
+        ("code > '05'", true),
+        ("kind = 'a' AND day = 3", true),
+        ("kind = 'b' AND day = 3 OR kind = 'a' AND day = 4", true),
+        ("n = 500 OR n = '3'", true),
+        ("kind = 'b' AND day = 3", false),
+        ("n = 3", false),
+        ("n < 3", false),
     ] {
         for table in ["plain", "indexed"] {
-            let found = db.sql(format!("SELECT _id FROM {table} WHERE {condition}")).await.unwrap();
-            assert_eq!(found.warnings().len(), warnings, "{table}: {condition}: {found:?}");
+            let query = format!("SELECT _id FROM {table} WHERE {condition}");
+            check(&db, &query, is_refused.then_some("but the query compares it with")).await;
         }
     }
 }

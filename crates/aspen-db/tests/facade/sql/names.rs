@@ -1,13 +1,13 @@
-//! Warnings, clashing names, and columns that a table does not list.
+//! Mixed types, clashing names, and columns that a table does not list.
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn comparing_text_with_a_number_warns() {
+async fn comparing_text_with_a_number_is_refused() {
     let db = open(1).await;
     collection(&db, "a", Placement::Global, [(1, json!({"zip": "01", "n": 1}))]).await;
     collection(&db, "b", Placement::Global, [(1, json!({"zip": 1}))]).await;
-    for (query, warns) in [
+    for (query, is_refused) in [
         ("1 FROM a WHERE zip >= 11", true),
         ("sum(-1.5 < \"ZIP\") FROM a", true),
         ("1 FROM a AS t WHERE t.zip NOT IN (-1, 2)", true),
@@ -34,53 +34,53 @@ async fn comparing_text_with_a_number_warns() {
         ("1 FROM a WHERE CAST(zip AS INT) > 0 AND 0 + zip = 1 AND zip = 0 || 1", false),
         ("a.zip, 'zip > 1' FROM a, b WHERE b.zip = 1", false),
     ] {
-        let found = db.sql(format!("SELECT {query}")).await.unwrap();
-        assert_eq!(found.warnings().len(), usize::from(warns), "{query}: {found:?}");
+        let refusal = is_refused.then_some("but the query compares it with");
+        check(&db, &format!("SELECT {query}"), refusal).await;
     }
-    for (list, warnings) in [("[1]", 1), (r#"["01"]"#, 0)] {
-        let query = "SELECT 1 FROM a WHERE zip IN (SELECT value FROM json_each(?))";
-        assert_eq!(db.sql_with(query, [list.into()]).await.unwrap().warnings().len(), warnings);
-    }
+    let query = "SELECT 1 FROM a WHERE zip IN (SELECT value FROM json_each(?))";
+    assert_eq!(db.sql_with(query, [r#"["01"]"#.into()]).await.unwrap().rows().len(), 1);
+    let error = db.sql_with(query, ["[1]".into()]).await.unwrap_err();
+    assert!(error.to_string().contains("`zip` of `a` holds text"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_with_two_meanings_warns() {
+async fn a_name_with_two_meanings_is_refused() {
     let db = open(1).await;
     let document = json!({"Name": 1, "name": 2, "_id": "k", "n": 3});
     for (name, id) in [("c", "other"), ("C", "k")] {
         collection(&db, name, Placement::Global, [(id, document.clone())]).await;
     }
-    for (query, value, warning) in [
-        ("Name FROM c", 1, Some("_doc ->> 'name'")),
-        ("name FROM c", 2, Some("_doc ->> 'Name'")),
-        ("count(*) FROM c WHERE _id = 'k'", 0, Some("hides the field `_id`")),
-        ("count(*) FROM c, C", 1, Some("`C` means `c`")),
-        ("n FROM C WHERE _id = 'k'", 3, None),
-    ] {
-        let found = db.sql(format!("SELECT {query}")).await.unwrap();
+    for (query, value) in [("Name FROM c", 1), ("name FROM c", 2), ("n FROM C WHERE _id = 'k'", 3)]
+    {
+        let found = db.sql(format!("SELECT {query}")).await.expect(query);
         assert_eq!(found.rows(), [[SqlValue::Integer(value)]], "{query}");
-        let text = found.warnings().concat();
-        assert!(warning.map_or(text.is_empty(), |part| text.contains(part)), "{query}: {text}");
+    }
+    for (query, words) in [
+        ("NAME FROM c", "SQL ignores case"),
+        ("Name, name FROM c", "SQL ignores case"),
+        ("count(*) FROM c WHERE _id = 'k'", "hides the field `_id`"),
+        ("count(*) FROM c, C", "cannot use both `c` and `C`"),
+    ] {
+        fails(&db, &format!("SELECT {query}"), words).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_id_in_place_of_a_missing_field_warns() {
+async fn an_id_in_place_of_a_missing_field_is_refused() {
     let db = open(1).await;
     let documents = [("a", json!({"Id": 7, "n": 1})), ("b", json!({"n": 2}))];
     collection(&db, "c", Placement::Global, documents).await;
     collection(&db, "plain", Placement::Global, [("a", json!({"n": 1}))]).await;
-    for (query, warns) in [
+    for (query, is_refused) in [
         ("count(Id) FROM c", true),
         ("n FROM c WHERE ID IS NULL", true),
-        ("* FROM c", true),
+        ("* FROM c", false),
         ("* FROM c WHERE _id = 'a'", false),
         ("_id, _doc ->> 'Id' AS Id FROM c", false),
         ("plain.id FROM plain JOIN c ON c.n > plain.n", false),
         ("id FROM plain", false),
     ] {
-        let text = db.sql(format!("SELECT {query}")).await.unwrap().warnings().concat();
-        assert_eq!(text.contains("so that column shows their id"), warns, "{query}: {text}");
+        check(&db, &format!("SELECT {query}"), is_refused.then_some("only some documents")).await;
     }
 }
 
@@ -115,15 +115,14 @@ async fn fields_after_the_sample_become_columns() {
     assert_eq!(last.rows(), [[120.into(), 1.into(), 2.into()]]);
     assert_eq!(db.sql("SELECT sum(TAX) FROM t").await.unwrap().rows(), [[2.into()]]);
     fails(&db, "SELECT typo FROM t", "no such column").await;
-    let narrow = db.sql("SELECT * FROM t UNION SELECT 1, 2").await.unwrap();
-    assert!(narrow.warnings()[0].contains("`tax`"));
-    for (query, warnings) in [
-        ("SELECT 1 FROM (SELECT 5 AS tax) WHERE 5 IN (SELECT tax FROM t)", 1),
-        ("SELECT 1 FROM (SELECT 5 AS tax) NATURAL JOIN t", 1),
-        ("SELECT n AS tax FROM t WHERE tax = 2", 1),
-        ("SELECT _value ->> 'tax' AS tax FROM t", 0),
+    fails(&db, "SELECT * FROM t UNION SELECT 1, 2", "`tax`").await;
+    for query in [
+        "SELECT count(*) FROM (SELECT 5 AS tax) WHERE 2 IN (SELECT tax FROM t)",
+        "SELECT count(*) FROM (SELECT 2 AS tax) NATURAL JOIN t",
+        "SELECT n AS tax FROM t WHERE tax = 2",
+        "SELECT count(_value ->> 'tax') AS tax FROM t",
     ] {
-        assert_eq!(db.sql(query).await.unwrap().warnings().len(), warnings, "{query}");
+        assert_eq!(db.sql(query).await.expect(query).rows(), [[1.into()]], "{query}");
     }
 
     let first = statements::page(&db, "SELECT * FROM t", &None).await.unwrap();

@@ -14,14 +14,14 @@ const CONDITIONS: &str = "1|1|k = 'a'|k = 'a'|k IN ('a', 1, true)|k = 1|x > 0|x 
 
 const ORDERS: &str = "id|x, id|x, _id|x, y, id|k, x, id|x, n|y, id|n|k, id|k, n";
 
-/// In every third database, the ordered columns also hold arrays, objects and huge integers.
+/// In every third database, the ordered columns also hold objects and huge integers.
 async fn fill(seed: u64, dice: &mut Dice) -> (Aspen, Connection) {
     let mut values: Vec<Json> = serde_json::from_str(VALUES).unwrap();
-    values.retain(|it| seed % 3 == 2 || !(it.is_array() || it.is_object()));
+    values.retain(|it| seed % 3 == 2 || !it.is_object());
     // Long runs of equal values.
     values.extend([json!(1), json!(true), json!("a"), Json::Null].iter().cycle().take(60).cloned());
     let documents = Vec::from_iter((0..300).map(|n| {
-        let (k, x, y) = (dice.pick(&values[25..]), dice.pick(&values), dice.pick(&values));
+        let (k, x, y) = (dice.pick(&values[24..]), dice.pick(&values), dice.pick(&values));
         (format!("{:03}", n * 7 % 300), json!({"k": k, "x": x, "y": y, "n": n}))
     }));
     let plain = Connection::open_in_memory().unwrap();
@@ -66,7 +66,7 @@ async fn compare(seed: u64, queries: usize) {
                  WHERE o.n < 3 ORDER BY o.n"
             ),
         ] {
-            let found = db.sql(&query).await.expect(&query).rows().concat();
+            let found = db.sql(knowing_types(&query)).await.expect(&query).rows().concat();
             let wanted = expected(&plain, &query).concat();
             let is_same = |pair| match pair {
                 (&SqlValue::Integer(one), &SqlValue::Real(other))

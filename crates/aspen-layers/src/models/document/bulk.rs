@@ -74,7 +74,7 @@ impl Collection {
 
 impl BulkChange {
     /// Stores the progress in the collection under a name. Any process that runs a change with that
-    /// name continues there, and does nothing once it is finished.
+    /// name continues there, and does nothing once it is finished. It must have the same filter.
     pub fn named(self, name: impl Into<String>) -> Self {
         Self { name: Some(name.into()), ..self }
     }
@@ -88,7 +88,8 @@ impl BulkChange {
         patch: &Patch,
         observe: impl FnMut(BulkProgress),
     ) -> Result<BulkProgress, BulkError<DocumentError>> {
-        self.rewrite(|old| Ok(Edit::Replace(patch.apply(old.value()?)?)), observe).await
+        self.rewrite(|old| Ok(Edit::Replace(self.documents.patched(old.value()?, patch)?)), observe)
+            .await
     }
 
     /// Deletes the documents. `observe` gets the progress after each transaction.

@@ -1,55 +1,21 @@
 //! The codec that stores documents as records of an indexed collection.
 
-use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use aspen_core::InvalidRequest;
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::field::{EXACT_PREFIX, FieldPath, ID_PATH, element, exact_element, field_of_json_path};
+use super::field::{FieldPath, ID_PATH, field_of_json_path};
 use super::member::parse_member;
-use super::{DocumentError, DocumentIndex};
+use super::place::{Arrays, Place, Reached};
 use crate::index::{Codec, CodecError, NoSuchField};
 use crate::tuple::Element;
 
-/// The codec of documents, with their ids as keys.
-#[derive(Default)]
-pub(crate) struct DocumentCodec {
-    /// The parsed paths of the indexes, which every write needs.
-    paths: BTreeMap<String, FieldPath>,
-}
-
-impl DocumentCodec {
-    /// The codec for a collection with these indexes.
-    pub(crate) fn with(indexes: &[DocumentIndex]) -> Result<Self, DocumentError> {
-        let paths = indexes.iter().flat_map(|index| index.fields.iter().chain(&index.covering));
-        let paths = paths.filter(|path| *path != ID_PATH);
-        let paths = paths.map(|path| FieldPath::new(path).map(|path| (path.to_string(), path)));
-        Ok(Self { paths: paths.collect::<Result<_, _>>()? })
-    }
-
-    /// Applies a function to a document and the parsed path.
-    fn at<T>(
-        &self,
-        body: &Body,
-        path: &str,
-        find: impl FnOnce(&FieldPath, &Value) -> T,
-    ) -> Result<T, NoSuchField> {
-        let parsed;
-        let named = match self.paths.get(path) {
-            Some(known) => known,
-            None => {
-                parsed = FieldPath::new(path).map_err(|_| NoSuchField::new(path))?;
-                &parsed
-            }
-        };
-        let value = body
-            .value()
-            .map_err(|error| NoSuchField::new(format!("{path} (invalid JSON: {error})")))?;
-        Ok(find(named, value))
-    }
-}
+/// The codec of documents, with their ids as keys. It has the id and the JSON text of fields;
+/// indexes and queries read the values to compare by their places.
+pub(crate) struct DocumentCodec;
 
 /// A document's JSON text, parsed when the value is first needed.
 pub(crate) struct Body {
@@ -73,17 +39,31 @@ impl Body {
         self.text
     }
 
-    /// A member, if it is the first that is asked for: for several it pays to parse all at once.
-    fn first_member(&self, name: &str) -> Option<Value> {
+    /// Follows a path. Queries and indexes mostly ask a document for one field, so only that is
+    /// parsed at first.
+    pub(super) fn reach<T>(
+        &self,
+        place: &Place,
+        arrays: Arrays,
+        read: impl FnOnce(Reached<'_>) -> T,
+    ) -> Result<T, InvalidRequest> {
         let is_first = self.value.get().is_none() && !self.is_visited.swap(true, Ordering::Relaxed);
-        is_first.then(|| parse_member(&self.text, name))?
+        let has_fallback = place.fallbacks.first().is_some_and(|(at, _)| *at == 0);
+        let name = place.path.first_name().filter(|_| is_first);
+        Ok(match name.and_then(|name| parse_member(&self.text, name)) {
+            Some(Value::Null) if has_fallback => read(place.reach(0, self.value()?, arrays)),
+            Some(member) => read(place.reach(1, &member, arrays)),
+            None => read(place.reach(0, self.value()?, arrays)),
+        })
     }
 
-    fn value(&self) -> Result<&Value, String> {
+    pub(super) fn value(&self) -> Result<&Value, InvalidRequest> {
         if let Some(value) = self.value.get() {
             return Ok(value);
         }
-        let parsed = serde_json::from_slice(&self.text).map_err(|error| error.to_string())?;
+        let parsed = serde_json::from_slice(&self.text).map_err(|error| {
+            InvalidRequest::new(format!("a stored document is invalid JSON: {error}"))
+        })?;
         Ok(self.value.get_or_init(|| parsed))
     }
 }
@@ -102,28 +82,17 @@ impl Codec for DocumentCodec {
     }
 
     fn field(&self, id: &(String,), body: &Body, path: &str) -> Result<Vec<Element>, NoSuchField> {
-        if let Some(path) = field_of_json_path(path) {
-            let json = match path {
-                ID_PATH => Value::from(id.0.as_str()).to_string(),
-                path => self.at(body, path, |path, value| path.value(value).to_string())?,
-            };
-            return Ok(vec![json.into()]);
-        }
-        if let Some(path) = path.strip_prefix(EXACT_PREFIX) {
-            return self.at(body, path, |path, value| {
-                path.values(value).into_iter().map(exact_element).collect()
-            });
-        }
-        if path == ID_PATH {
-            return Ok(vec![id.0.as_str().into()]);
-        }
-        // Queries and indexes mostly ask a document for one field.
-        if let Some(indexed) = self.paths.get(path)
-            && let Some(member) = indexed.first_name().and_then(|name| body.first_member(name))
-        {
-            return Ok(indexed.values_after(1, &member).into_iter().map(element).collect());
-        }
-        self.at(body, path, |path, value| path.values(value).into_iter().map(element).collect())
+        let json = match field_of_json_path(path) {
+            None if path == ID_PATH => return Ok(vec![id.0.as_str().into()]),
+            None => return Err(NoSuchField::new(path)),
+            Some(ID_PATH) => Value::from(id.0.as_str()),
+            Some(field) => {
+                let document =
+                    body.value().map_err(|error| NoSuchField::new(format!("{field} ({error})")))?;
+                FieldPath::new(field).map_err(|_| NoSuchField::new(field))?.value(document)
+            }
+        };
+        Ok(vec![json.to_string().into()])
     }
 
     fn key_fields(&self) -> &[&str] {

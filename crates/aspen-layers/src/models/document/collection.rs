@@ -7,10 +7,12 @@ use aspen_txn::{Database, Snapshot, Transaction};
 use parking_lot::Mutex;
 
 use super::metadata::Metadata;
+use super::model::Model;
 use super::opened::OpenedCollection;
-use super::unknown_fields::KnownFields;
+use super::place::Vocabulary;
 use super::{CollectionOptions, DocumentError};
 use crate::index::{Intent, Keys};
+use crate::models::declared::Declared;
 use crate::models::removal_mark::set_removal_mark;
 use crate::subspace::Subspace;
 
@@ -24,10 +26,7 @@ pub struct Collection {
     inner: Arc<Inner>,
     /// The index that queries must use.
     pub(super) named_index: Option<String>,
-    /// The fields of the Rust type that it is read as.
-    pub(super) known_fields: Option<Arc<KnownFields>>,
-    /// See [`Collection::filling_id_field`].
-    pub(super) fills_id_field: bool,
+    pub(super) model: Option<Arc<Model>>,
 }
 
 struct Inner {
@@ -47,7 +46,7 @@ impl Collection {
         subspace: &Subspace,
         options: CollectionOptions,
     ) -> Result<Self, DocumentError> {
-        database.run(async |tx| Self::create_in(&tx, subspace, &options).await).await?;
+        database.run(async |tx| Self::create_in(&tx, subspace, &options, None).await).await?;
         Self::open(database, subspace).await
     }
 
@@ -57,11 +56,20 @@ impl Collection {
         tx: &Transaction,
         subspace: &Subspace,
         options: &CollectionOptions,
+        model: Option<&Model>,
     ) -> Result<(), DocumentError> {
-        let metadata = Metadata::new(options.clone())?;
+        let (mut options, mut declared) = (options.clone(), Declared::default());
+        if let Some(model) = model {
+            options.indexes = model.stored_indexes(&options.indexes)?;
+            model.teach(&mut declared, &options.indexes)?;
+        }
+        let metadata = Metadata::new(options, Vocabulary { model, declared: &declared })?;
         let key = Metadata::key(subspace)?;
         if tx.get(&key).await?.is_some() {
             return Err(DocumentError::CollectionExists { name: subspace.described() });
+        }
+        if declared != Declared::default() || !metadata.options.indexes.is_empty() {
+            declared.write(tx, subspace)?;
         }
         Ok(tx.set(key, metadata.encode()?)?)
     }
@@ -99,12 +107,7 @@ impl Collection {
         let opened = Box::pin(OpenedCollection::newest(intent, database, subspace)).await?;
         let (database, subspace) = (database.clone(), subspace.clone());
         let inner = Inner { database, subspace, opened: Mutex::new(Arc::new(opened)) };
-        Ok(Self {
-            inner: Arc::new(inner),
-            named_index: None,
-            known_fields: None,
-            fills_id_field: false,
-        })
+        Ok(Self { inner: Arc::new(inner), named_index: None, model: None })
     }
 
     /// The database that it is part of.
@@ -143,15 +146,34 @@ impl Collection {
         &self,
         change: impl Fn(&mut CollectionOptions) -> Result<(), DocumentError>,
     ) -> Result<(), DocumentError> {
-        let Inner { database, subspace, .. } = &*self.inner;
-        let key = Metadata::key(subspace)?;
-        let changed = async |tx: Transaction| {
-            let mut metadata = Metadata::read(&tx, subspace).await?;
-            let (mut options, indexes) = (metadata.options.clone(), metadata.options.indexes.len());
+        self.change_metadata(|metadata, declared| {
+            let mut options = metadata.options.clone();
             change(&mut options)?;
-            metadata.change(options)?;
-            let (key, value) = (key.clone(), metadata.encode()?);
-            match metadata.options.indexes.len() < indexes {
+            metadata.change(options, self.vocabulary(declared))
+        })
+        .await
+    }
+
+    /// Begins the next generation.
+    pub(super) async fn change_metadata(
+        &self,
+        change: impl Fn(&mut Metadata, &mut Declared) -> Result<(), DocumentError>,
+    ) -> Result<(), DocumentError> {
+        let Inner { database, subspace, .. } = &*self.inner;
+        let keys = [Metadata::key(subspace)?, Declared::key(subspace)?];
+        let changed = async |tx: Transaction| {
+            let mut stored = tx.get_many(&keys).await?.into_iter();
+            let before = Metadata::from_stored(subspace, stored.next().flatten())?;
+            let stored = Declared::decode(stored.next().flatten())?;
+            let (mut metadata, mut declared) = (before.clone(), stored.clone().unwrap_or_default());
+            change(&mut metadata, &mut declared)?;
+            metadata.generation += 1;
+            declared.spoiled.retain(|name| metadata.agrees_on(&before, name));
+            if stored.as_ref() != Some(&declared) {
+                declared.write(&tx, subspace)?;
+            }
+            let (key, value) = (keys[0].clone(), metadata.encode()?);
+            match metadata.options.indexes.len() < before.options.indexes.len() {
                 true => set_removal_mark(&tx, key, value)?,
                 false => tx.set(key, value)?,
             }
@@ -180,20 +202,6 @@ impl Collection {
     #[doc(alias = "hint")]
     pub fn using_index(&self, name: impl Into<String>) -> Self {
         Self { named_index: Some(name.into()), ..self.clone() }
-    }
-
-    /// Returns a handle for a caller that shows a document's id as its field `id` if that is
-    /// missing. An order by that field can then be an order by id.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn filling_id_field(&self) -> Self {
-        Self { fills_id_field: true, ..self.clone() }
-    }
-
-    /// Returns whether this handle knows that a document has had a top-level field.
-    #[doc(hidden)]
-    pub fn has_had_field(&self, name: &str) -> bool {
-        self.opened().fields.has_seen(name)
     }
 
     pub(crate) fn opened(&self) -> Arc<OpenedCollection> {

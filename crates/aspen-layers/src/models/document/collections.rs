@@ -1,12 +1,14 @@
 //! Document collections in directories, by their paths.
 
+use std::sync::Arc;
+
 use aspen_core::KeyRange;
 use aspen_core::runtime::boxed;
 use aspen_txn::{Database, RangeQuery, Transaction};
 
 use super::field_recorder::FieldRecorder;
 use super::metadata::Metadata;
-use super::{Collection, CollectionOptions, DocumentError};
+use super::{Collection, CollectionOptions, DocumentError, Model};
 use crate::directory::{Directory, DirectoryError, DirectoryLayer};
 use crate::index::Intent;
 use crate::models::document_layout::LAYER;
@@ -21,12 +23,19 @@ const DROP_KEYS: u32 = 5_000;
 pub struct Collections {
     pub(super) directories: DirectoryLayer,
     progress: RemovalProgress,
+    model: Option<Arc<Model>>,
 }
 
 impl Collections {
     /// The collections in a directory layer; the default is the one of [`DirectoryLayer::new`].
     pub fn new(directories: DirectoryLayer) -> Self {
-        Self { directories, progress: RemovalProgress::default() }
+        Self { directories, progress: RemovalProgress::default(), model: None }
+    }
+
+    /// Gives the collections that it creates the kinds of a model from the start.
+    #[must_use]
+    pub fn with_model(self, model: Option<Arc<Model>>) -> Self {
+        Self { model, ..self }
     }
 
     /// Reports the keys that drops delete to `progress`.
@@ -60,7 +69,8 @@ impl Collections {
                 }
                 created => created?,
             };
-            Collection::create_in(&tx, directory.subspace(), &options).await?;
+            Collection::create_in(&tx, directory.subspace(), &options, self.model.as_deref())
+                .await?;
             FieldRecorder::create_in(&tx, directory.subspace())?;
             Ok(directory)
         };

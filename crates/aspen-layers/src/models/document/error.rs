@@ -7,7 +7,7 @@ use super::schema::SchemaViolation;
 use super::shape::{DOCUMENT_BYTES_MAX, DOCUMENT_DEPTH_MAX};
 use super::{DocumentId, PatchError};
 use crate::directory::DirectoryError;
-use crate::index::IndexError;
+use crate::index::{IndexError, SUCCESSOR_SUFFIX};
 use crate::query::QueryError;
 use crate::tuple::PackError;
 
@@ -243,6 +243,7 @@ impl From<IndexError> for DocumentError {
                 let list = "<any list; to index its items, end the field's path with [*]>";
                 let object = "<any object; to compare objects, index their fields>";
                 let values = values.replace(r#"b"[""#, list).replace(r#"b"{""#, object);
+                let index = index.trim_end_matches(SUCCESSOR_SUFFIX).to_owned();
                 Self::NotUnique { index, values, other: id_in(&other) }
             }
             IndexError::Exists { key } => match DocumentId::new(id_in(&key)) {
@@ -262,13 +263,14 @@ impl From<QueryError> for DocumentError {
     fn from(error: QueryError) -> Self {
         match error {
             QueryError::Index(error) => error.into(),
+            QueryError::Invalid(error) => Self::Invalid(error),
             error => Self::Query(error),
         }
     }
 }
 
 /// The id in a key that an error of the index layer shows as a tuple.
-fn id_in(key: &str) -> String {
+pub(super) fn id_in(key: &str) -> String {
     let quoted = key.strip_prefix('(').and_then(|key| key.strip_suffix(')'));
     let id = quoted.and_then(|quoted| serde_json::from_str(quoted).ok());
     id.unwrap_or_else(|| key.to_owned())

@@ -201,7 +201,6 @@ fn assemble(
         let part = parts.get_mut(&key).and_then(VecDeque::pop_front);
         text.extend_from_slice(part.ok_or_else(|| corrupt("a part is missing"))?);
     }
-    let body =
-        DocumentCodec::default().decode(text.into()).map_err(|_| corrupt("invalid UTF-8"))?;
+    let body = DocumentCodec.decode(text.into()).map_err(|_| corrupt("invalid UTF-8"))?;
     Ok(Document::of(id, body))
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::{Number, Value};
 
 use super::DocumentError;
+use super::place::{Arrays, Place};
 use crate::models::document_layout::{float_tuple, integer_of, integer_tuple};
-use crate::query::{Interval, Test};
 use crate::tuple::{Element, Tuple};
 
 /// The path of a document's id, which is not one of its fields.
@@ -30,11 +31,11 @@ pub(crate) const FIELD_PATH_BYTES_MAX: usize = 256;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldPath {
-    segments: Vec<PathSegment>,
+    pub(super) segments: Vec<PathSegment>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum PathSegment {
+pub(super) enum PathSegment {
     Name(String),
     Each,
 }
@@ -66,10 +67,36 @@ impl FieldPath {
         self.segments.contains(&PathSegment::Each)
     }
 
-    /// Returns the values at this path, in document order. Without `[*]` there is exactly one
-    /// value, which is null if the field is missing.
+    /// Returns the values at this path, in document order. A name after an array is looked for in
+    /// its elements. A missing field is null, unless the path has `[*]`.
     pub fn values<'a>(&self, document: &'a Value) -> Vec<&'a Value> {
-        self.values_after(0, document)
+        let mut found = vec![document];
+        for segment in &self.segments {
+            let each = |value: &'a Value| value.as_array().map(Vec::as_slice);
+            found = match segment {
+                PathSegment::Name(name) => {
+                    let objects = found
+                        .into_iter()
+                        .flat_map(|it| each(it).unwrap_or(std::slice::from_ref(it)));
+                    objects.filter_map(|value| value.get(name)).collect()
+                }
+                PathSegment::Each => found.into_iter().filter_map(each).flatten().collect(),
+            };
+        }
+        match found.is_empty() && !self.is_each() {
+            true => vec![&Value::Null],
+            false => found,
+        }
+    }
+
+    /// Returns the values at this path as a single value, which is an array if the path passes one.
+    pub fn value(&self, document: &Value) -> Value {
+        let place = Place::plain(self.clone());
+        let reached = place.reach(0, document, Arrays::Skipped);
+        match self.is_each() || reached.passes_array {
+            true => self.values(document).into_iter().cloned().collect(),
+            false => reached.values.into_iter().next().cloned().unwrap_or_default(),
+        }
     }
 
     /// The name that the path begins with.
@@ -80,32 +107,24 @@ impl FieldPath {
         }
     }
 
-    /// The values below the one to which so many segments have led.
-    pub(super) fn values_after<'a>(&self, segments: usize, reached: &'a Value) -> Vec<&'a Value> {
-        let mut found = vec![reached];
-        for segment in self.segments.iter().skip(segments) {
-            found = match segment {
-                PathSegment::Name(name) => {
-                    found.into_iter().filter_map(|value| value.get(name)).collect()
-                }
-                PathSegment::Each => {
-                    let arrays = found.into_iter().filter_map(Value::as_array);
-                    arrays.flatten().collect()
-                }
-            };
-        }
-        match found.is_empty() && !self.is_each() {
-            true => vec![&Value::Null],
-            false => found,
-        }
+    /// Returns the paths of the arrays that it enters with `[*]`.
+    pub(super) fn lists(&self) -> impl Iterator<Item = Self> {
+        let ends = (1..self.segments.len()).filter(|end| self.segments[*end] == PathSegment::Each);
+        ends.map(|end| Self { segments: self.segments[..end].to_vec() })
     }
+}
 
-    /// Returns the values at this path as a single value, which is an array if the path has `[*]`.
-    pub fn value(&self, document: &Value) -> Value {
-        let mut found = self.values(document).into_iter().cloned();
-        match self.is_each() {
-            true => found.collect(),
-            false => found.next().unwrap_or_default(),
+impl Serialize for FieldPath {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for FieldPath {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match parse_prefix(&String::deserialize(deserializer)?) {
+            Ok((path, _)) => Ok(path),
+            Err(problem) => Err(de::Error::custom(problem)),
         }
     }
 }
@@ -208,7 +227,7 @@ fn canonical(value: &Value) -> Value {
 pub(super) const EXACT_PREFIX: char = '~';
 
 /// A path in its canonical form.
-pub(crate) fn canonical_path(path: &str) -> Result<String, DocumentError> {
+fn canonical_path(path: &str) -> Result<String, DocumentError> {
     match path {
         ID_PATH => Ok(path.to_owned()),
         path => Ok(FieldPath::new(path)?.to_string()),
@@ -229,23 +248,6 @@ pub(crate) fn field_of_json_path(name: &str) -> Option<&str> {
     name.strip_prefix(JSON_PREFIX)
 }
 
-/// Converts the numbers of a test, of any Rust type, to the form in which indexes have them.
-pub(crate) fn normalized_test(test: Test) -> Test {
-    match test {
-        Test::In(values) => {
-            let mut values: Vec<Element> = values.into_iter().map(normalized_element).collect();
-            values.sort();
-            values.dedup();
-            Test::In(values)
-        }
-        Test::Within(Interval { lower, upper }) => Test::Within(Interval {
-            lower: lower.map(normalized_element),
-            upper: upper.map(normalized_element),
-        }),
-        Test::StartsWith(start) => Test::StartsWith(start),
-    }
-}
-
 /// Whether two values are equal as JSON values: numbers by their value, objects in any order.
 pub(super) fn is_equal(one: &Value, other: &Value) -> bool {
     match (one, other) {
@@ -263,7 +265,8 @@ pub(super) fn is_equal(one: &Value, other: &Value) -> bool {
     }
 }
 
-fn normalized_element(element: Element) -> Element {
+/// Converts a number of any Rust type to the form in which indexes have it.
+pub(super) fn normalized_element(element: Element) -> Element {
     let float = match &element {
         Element::Integer(integer) => match i128::try_from(integer) {
             Ok(integer) => return Element::Tuple(integer_tuple(integer)),

@@ -1,6 +1,6 @@
 //! Parser of the filter language.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use serde_json::Value;
 
@@ -23,7 +23,7 @@ const DEPTH_MAX: usize = 32;
 ///
 /// A test is a path ([`super::FieldPath`], or `@id` for the document's id), an operator and a JSON
 /// value: `=`, `!=`, `<`, `<=`, `>`, `>=`, `in [1, 2]`, `starts with "x"`, `is null`,
-/// `is not null`. A path with `[*]` matches if any of its values does; `!=` means `not … =`. A
+/// `is not null`. A path to or through an array matches if any of its values does; `!=` means `not … =`. A
 /// comparison matches only values of the same type. A missing field is null, and so is a `[*]` path
 /// with no values. Only `in` takes arrays and objects, which it compares by their contents.
 ///
@@ -38,7 +38,7 @@ const DEPTH_MAX: usize = 32;
 /// # Errors
 /// [`DocumentError::InvalidFilter`] says what was expected, and where.
 pub fn filter(text: &str) -> Result<Predicate, DocumentError> {
-    parse(text, None, Containers::ByContents)
+    Ok(parse(text, None, Containers::ByContents)?.0)
 }
 
 /// Parses a [`filter`] with placeholders for values: `?` takes the next item if `params` is an
@@ -47,12 +47,25 @@ pub fn filter(text: &str) -> Result<Predicate, DocumentError> {
 /// # Errors
 /// As [`filter`], also if a parameter is missing or an array has unused items.
 pub fn filter_with(text: &str, params: &Value) -> Result<Predicate, DocumentError> {
-    parse(text, Some(params), Containers::ByContents)
+    Ok(parse(text, Some(params), Containers::ByContents)?.0)
 }
 
 /// Parses the filter of a stored index, with the meaning that its entries were written with.
 pub(super) fn index_filter(text: &str) -> Result<Predicate, DocumentError> {
-    parse(text, None, Containers::ByType)
+    Ok(parse(text, None, Containers::ByType)?.0)
+}
+
+/// Replaces the paths in a filter, and keeps the rest of its text.
+pub(super) fn with_paths(
+    text: &str,
+    replace: &dyn Fn(&str) -> Result<String, DocumentError>,
+) -> Result<String, DocumentError> {
+    let (_, paths) = parse(text, None, Containers::ByType)?;
+    let mut replaced = text.to_owned();
+    for path in paths.into_iter().rev() {
+        replaced.replace_range(path.clone(), &replace(&text[path])?);
+    }
+    Ok(replaced)
 }
 
 /// How `in` compares arrays and objects.
@@ -63,29 +76,34 @@ enum Containers {
     ByType,
 }
 
+/// Also returns where the paths are.
 fn parse(
     text: &str,
     params: Option<&Value>,
     containers: Containers,
-) -> Result<Predicate, DocumentError> {
-    let mut parser = Parser { rest: text, depth: 0, params, containers, bound: 0, bound_bytes: 0 };
+) -> Result<(Predicate, Vec<Range<usize>>), DocumentError> {
+    let (rest, paths) = (text, Vec::new());
+    let mut parser =
+        Parser { text, rest, depth: 0, params, containers, bound: 0, bound_bytes: 0, paths };
     let parsed = match text.len() {
         len if len > FILTER_BYTES_MAX => {
             Err(format!("no more than {FILTER_BYTES_MAX} bytes (FILTER_BYTES_MAX)"))
         }
         _ => parser.complete(),
     };
-    parsed.map_err(|expected| DocumentError::InvalidFilter {
+    let predicate = parsed.map_err(|expected| DocumentError::InvalidFilter {
         offset: text.len() - parser.rest.len(),
         found: parser.rest.chars().take(20).collect(),
         expected,
-    })
+    })?;
+    Ok((predicate, parser.paths))
 }
 
 /// A description of what was expected.
 type Expected = String;
 
 struct Parser<'a> {
+    text: &'a str,
     rest: &'a str,
     depth: usize,
     params: Option<&'a Value>,
@@ -93,6 +111,7 @@ struct Parser<'a> {
     /// The placeholders so far, and the size of their values.
     bound: usize,
     bound_bytes: usize,
+    paths: Vec<Range<usize>>,
 }
 
 impl<'a> Parser<'a> {
@@ -188,6 +207,7 @@ impl<'a> Parser<'a> {
         }
         let (path, rest) =
             field::parse_prefix(self.rest).map_err(|problem| format!("a field ({problem})"))?;
+        self.paths.push(self.text.len() - self.rest.len()..self.text.len() - rest.len());
         self.rest = rest;
         Ok(path.to_string())
     }

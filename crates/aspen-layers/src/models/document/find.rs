@@ -4,10 +4,10 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::Value;
 
-use super::field::{EXACT_PREFIX, json_path, normalized_test};
+use super::field::json_path;
 use super::{Collection, Document, DocumentError, DocumentId, JsonPath, Located};
 use crate::index::Reader;
-use crate::query::{Cursor, Explanation, Predicate, Query};
+use crate::query::{Cursor, Explanation, Query};
 use crate::tuple::Element;
 
 /// A page of the documents that a query finds.
@@ -26,7 +26,7 @@ impl Collection {
     /// Finds documents, by indexes where that is faster than reading all documents. The reads of a
     /// transaction are checked for conflicts at its commit; long queries should read a snapshot.
     ///
-    /// A query is a [`Predicate`], made by [`super::filter`] or [`crate::query::field`], with an
+    /// A query is a [`crate::query::Predicate`], made by [`super::filter`] or [`crate::query::field`], with an
     /// order and a limit. Numbers are compared by their value, whatever their type.
     ///
     /// # Errors
@@ -37,8 +37,9 @@ impl Collection {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<Found<Document>, DocumentError> {
-        let (reader, query) = (reader.into(), normalized_query(query.into())?);
-        let found = self.queried(&reader, &query).await?.find(reader, query).await?;
+        let reader = reader.into();
+        let (records, query) = self.queried(&reader, query.into()).await?;
+        let found = records.find(reader, query).await?;
         let found = found.map_err(DocumentError::from);
         Ok(found.and_then(|((id,), body)| async move { Document::read(id, body) }).boxed())
     }
@@ -55,9 +56,9 @@ impl Collection {
         query: impl Into<Query>,
         fields: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<Found<(DocumentId, Vec<Value>)>, DocumentError> {
-        let (query, fields) = (normalized_query(query.into())?, json_paths(fields)?);
-        let reader = reader.into();
-        let found = self.queried(&reader, &query).await?.select(reader, query, fields).await?;
+        let (reader, fields) = (reader.into(), json_paths(fields)?);
+        let (records, query) = self.queried(&reader, query.into()).await?;
+        let found = records.select(reader, query, fields).await?;
         let found = found.map_err(DocumentError::from);
         Ok(found.and_then(|((id,), fields)| async move { selected(id, fields) }).boxed())
     }
@@ -72,9 +73,9 @@ impl Collection {
         query: impl Into<Query>,
         fields: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<Explanation, DocumentError> {
-        let (query, fields) = (normalized_query(query.into())?, json_paths(fields)?);
-        let reader = reader.into();
-        Ok(self.queried(&reader, &query).await?.explain_select(reader, query, fields).await?)
+        let (reader, fields) = (reader.into(), json_paths(fields)?);
+        let (records, query) = self.queried(&reader, query.into()).await?;
+        Ok(records.explain_select(reader, query, fields).await?)
     }
 
     /// Finds a page of up to `size` documents: the first page, or the one after a cursor. All pages
@@ -90,9 +91,8 @@ impl Collection {
         size: usize,
         cursor: Option<&Cursor>,
     ) -> Result<DocumentPage, DocumentError> {
-        let query = normalized_query(query.into())?;
         let snapshot = self.opened().records.page_snapshot(cursor).await?;
-        let records = self.queried(&Reader::from(&snapshot), &query).await?;
+        let (records, query) = self.queried(&Reader::from(&snapshot), query.into()).await?;
         let page = records.page_at(&snapshot, query, size, cursor).await?;
         let documents = page.records.into_iter().map(|((id,), body)| Document::read(id, body));
         Ok(DocumentPage { documents: documents.collect::<Result<_, _>>()?, cursor: page.cursor })
@@ -107,9 +107,10 @@ impl Collection {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<u64, DocumentError> {
-        let query = Query { order: Vec::new(), ..normalized_query(query.into())? };
+        let query = Query { order: Vec::new(), ..query.into() };
         let reader = reader.into();
-        Ok(self.queried(&reader, &query).await?.count(reader, query).await?)
+        let (records, query) = self.queried(&reader, query).await?;
+        Ok(records.count(reader, query).await?)
     }
 
     /// Explains how [`Collection::find`] executes a query.
@@ -121,8 +122,9 @@ impl Collection {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<Explanation, DocumentError> {
-        let (reader, query) = (reader.into(), normalized_query(query.into())?);
-        Ok(self.queried(&reader, &query).await?.explain(reader, query).await?)
+        let reader = reader.into();
+        let (records, query) = self.queried(&reader, query.into()).await?;
+        Ok(records.explain(reader, query).await?)
     }
 
     /// Runs a JSONPath query on the documents that a query finds; documents without a match are
@@ -166,30 +168,4 @@ fn selected(id: String, fields: Vec<Element>) -> Result<(DocumentId, Vec<Value>)
     let values = values.collect::<Result<_, _>>()?;
     let known = DocumentId::new(id.as_str()).map_err(|error| damaged(&error))?;
     Ok((known, values))
-}
-
-/// A query with its paths in canonical form, and its numbers in the form of the indexes.
-fn normalized_query(mut query: Query) -> Result<Query, DocumentError> {
-    query.filter = normalized_predicate(query.filter)?;
-    for order in &mut query.order {
-        order.path = super::field::canonical_path(&order.path)?;
-    }
-    Ok(query)
-}
-
-fn normalized_predicate(predicate: Predicate) -> Result<Predicate, DocumentError> {
-    let all = |parts: Vec<Predicate>| {
-        parts.into_iter().map(normalized_predicate).collect::<Result<Vec<_>, _>>()
-    };
-    Ok(match predicate {
-        Predicate::Everything => Predicate::Everything,
-        Predicate::Field { ref path, .. } if path.starts_with(EXACT_PREFIX) => predicate,
-        Predicate::Field { path, test } => Predicate::Field {
-            path: super::field::canonical_path(&path)?,
-            test: normalized_test(test),
-        },
-        Predicate::And(parts) => Predicate::And(all(parts)?),
-        Predicate::Or(parts) => Predicate::Or(all(parts)?),
-        Predicate::Not(part) => Predicate::Not(Box::new(normalized_predicate(*part)?)),
-    })
 }

@@ -1,11 +1,14 @@
 //! Definitions of indexes of document fields.
 
+use std::sync::Arc;
+
 use aspen_core::InvalidRequest;
 use serde::{Deserialize, Serialize};
 
 use super::codec::DocumentCodec;
-use super::field::{FieldPath, ID_PATH};
+use super::field::ID_PATH;
 use super::filter::index_filter;
+use super::reading::DocumentTuples;
 use super::{DocumentError, filter};
 use crate::index::IndexDefinition;
 
@@ -23,9 +26,9 @@ use crate::index::IndexDefinition;
 pub struct DocumentIndex {
     /// Its name, unique in the collection.
     pub name: String,
-    /// The paths of the fields to sort by ([`FieldPath`]). A path with `[*]` produces one entry per
-    /// value, and a document with no values there is not indexed. Other paths produce one entry,
-    /// with null if the field is missing.
+    /// The paths of the fields to sort by ([`super::FieldPath`]). A path with `[*]`, or through a
+    /// field of kind list, produces one entry per element. Other paths produce one entry, with null
+    /// if the field is missing, and refuse a document with an array there.
     pub fields: Vec<String>,
     /// Whether no two documents may have the same values. Null never equals null.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -95,26 +98,23 @@ impl DocumentIndex {
     /// The definition for the index layer.
     ///
     /// # Errors
-    /// When a path or the filter cannot be parsed.
-    pub(crate) fn definition(&self) -> Result<IndexDefinition<DocumentCodec>, DocumentError> {
-        let mut definition = IndexDefinition::new(self.name.as_str());
-        for path in &self.fields {
-            if path == ID_PATH {
-                definition = definition.field(ID_PATH);
-                continue;
-            }
-            let path = FieldPath::new(path)?;
-            definition = match path.is_each() {
-                true => definition.each(path.to_string()),
-                false => definition.field(path.to_string()),
+    /// When a covered path cannot be parsed.
+    pub(super) fn definition(
+        &self,
+        tuples: Arc<DocumentTuples>,
+    ) -> Result<IndexDefinition<DocumentCodec>, DocumentError> {
+        let mut definition = IndexDefinition::new(self.name.as_str()).only(tuples.only.clone());
+        for place in &tuples.columns {
+            definition = match place {
+                None => definition.field(ID_PATH),
+                Some(place) if place.path.is_each() => definition.each(place.name()),
+                Some(place) => definition.field(place.name()),
             };
         }
         for path in self.covered() {
             definition = definition.covering(super::field::json_path(path)?);
         }
-        if let Some(only) = &self.only {
-            definition = definition.only(index_filter(only)?);
-        }
+        definition.source = Some(tuples);
         Ok(if self.unique { definition.unique() } else { definition })
     }
 }

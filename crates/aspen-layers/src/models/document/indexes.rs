@@ -1,5 +1,6 @@
 //! Index operations of document collections: add, build, drop, check, repair.
 
+use super::error::id_in;
 use super::{Collection, DocumentError, DocumentIndex};
 use crate::RemovalProgress;
 use crate::index::{CheckReport, IndexError, IndexState, IndexStatistics, Intent, Progress};
@@ -74,7 +75,7 @@ impl Collection {
         // The replacement of an index may have been interrupted.
         Box::pin(opened.records.clear_dropped(&RemovalProgress::default())).await?;
         let mut build = opened.records.index_build(name);
-        while Box::pin(build.step()).await? {
+        while Box::pin(build.step()).await.map_err(naming_both)? {
             observe(build.progress().await?);
         }
         let progress = build.progress().await?;
@@ -191,5 +192,17 @@ impl Collection {
     /// As [`Collection::check_index`].
     pub async fn repair_index(&self, name: &str) -> Result<CheckReport, DocumentError> {
         Ok(self.refresh().await?.records.repair(name).await?)
+    }
+}
+
+/// In a build, the caller knows neither of two duplicates.
+fn naming_both(error: IndexError) -> DocumentError {
+    let own =
+        if let IndexError::NotUnique { key, .. } = &error { id_in(key) } else { String::new() };
+    match error.into() {
+        DocumentError::NotUnique { index, values, other } => {
+            DocumentError::NotUnique { index, values: format!("{values} of document {own}"), other }
+        }
+        error => error,
     }
 }

@@ -1,8 +1,11 @@
 //! Keeps what a Rust type does not know, or has not changed, when it updates a document.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+
+use super::field::is_equal;
+use super::shape::count_fields;
 
 /// Returns a document as the type would write it after reading it, if it can read it.
 type Reread<'a> = dyn Fn(&Value) -> Option<Value> + 'a;
@@ -16,7 +19,7 @@ struct KeptValue<'a> {
 }
 
 /// Applies the change from `before` to `after`, which are the type's JSON, to what is stored.
-pub(super) fn with_unknown_fields(
+pub fn with_unknown_fields(
     stored: &Value,
     before: &Value,
     mut after: Value,
@@ -25,11 +28,63 @@ pub(super) fn with_unknown_fields(
     let mut unknown = Vec::new();
     collect(stored, before, &after, "", &mut unknown);
     if !unknown.is_empty() {
-        let fields = reread(&after).as_ref().map(count_fields);
-        let is_ignored = |merged: &Value| reread(merged).as_ref().map(count_fields) == fields;
+        let (meant, wanted) = (after.clone(), reread(&after));
+        // A type may read a document differently each time, as one with a set does.
+        let stable = wanted.as_ref().filter(|_| reread(&after) == wanted);
+        let is_ignored = |merged: &Value| {
+            let read = reread(merged);
+            read.as_ref().map(count_fields) == wanted.as_ref().map(count_fields)
+                && read
+                    .as_ref()
+                    .zip(stable)
+                    .is_none_or(|(read, wanted)| has_change(before, &meant, read, wanted))
+        };
         add_ignored(&mut after, &unknown, &is_ignored);
     }
     after
+}
+
+/// Returns whether `read` has the change from `before` to `after`, which alone reads as `wanted`.
+fn has_change(before: &Value, after: &Value, read: &Value, wanted: &Value) -> bool {
+    match after {
+        _ if before == after => true,
+        Value::Object(fields) => fields
+            .iter()
+            .all(|(name, after)| has_change(&before[name], after, &read[name], &wanted[name])),
+        // Only the number of its items is certain to be the same, as it may be a set.
+        Value::Array(_) => read.as_array().map(Vec::len) == wanted.as_array().map(Vec::len),
+        _ => is_equal(read, wanted) || is_equal(read, after),
+    }
+}
+
+/// Replaces the parts of `given` that are not `stored` yet by the form that a model gives them.
+pub fn as_meant(given: &Value, stored: Option<&Value>, meant: Option<&Value>) -> Value {
+    let Some(meant) = meant.filter(|_| !stored.is_some_and(|stored| is_equal(given, stored)))
+    else {
+        return given.clone();
+    };
+    match (given, meant) {
+        (Value::Object(fields), Value::Object(_)) => {
+            let field = |(name, value): (&String, _)| {
+                (name.clone(), as_meant(value, stored.and_then(|it| it.get(name)), meant.get(name)))
+            };
+            fields.iter().map(field).collect()
+        }
+        (Value::Array(items), Value::Array(meant)) if items.len() == meant.len() => {
+            let stored = stored.and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+            let known = BTreeSet::from_iter(stored.iter().map(Value::to_string));
+            let item = |(place, item): (usize, &Value)| {
+                let in_place = stored.get(place).filter(|_| stored.len() == items.len());
+                as_meant(
+                    item,
+                    in_place,
+                    meant.get(place).filter(|_| !known.contains(&item.to_string())),
+                )
+            };
+            items.iter().enumerate().map(item).collect()
+        }
+        _ => meant.clone(),
+    }
 }
 
 /// Leaves out the fields that the type does read, such as the former name of a renamed one.
@@ -112,12 +167,4 @@ fn origins(before: &[Value], after: &[Value]) -> Vec<Option<usize>> {
         return origins;
     }
     (0..after.len()).map(Some).collect()
-}
-
-fn count_fields(value: &Value) -> usize {
-    match value {
-        Value::Object(fields) => fields.len() + fields.values().map(count_fields).sum::<usize>(),
-        Value::Array(items) => items.iter().map(count_fields).sum(),
-        _ => 0,
-    }
 }

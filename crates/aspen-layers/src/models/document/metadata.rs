@@ -1,5 +1,8 @@
 //! Options and stored metadata of document collections.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use aspen_core::{Key, Value as StoredValue};
 use aspen_txn::Transaction;
 use serde::{Deserialize, Serialize};
@@ -7,10 +10,13 @@ use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::codec::DocumentCodec;
+use super::place::Vocabulary;
+use super::reading::{DocumentTuples, Reading};
 use super::schema::{Dialect, InvalidSchema, Schema};
 use super::{DocumentError, DocumentIndex};
-use crate::index::{CollectionDefinition, Placement};
-use crate::models::document_layout::{FORMAT, metadata_key, placement};
+use crate::index::{CollectionDefinition, Placement, SUCCESSOR_SUFFIX};
+use crate::models::declared::Declared;
+use crate::models::document_layout::{FORMAT, FORMAT_WITH_READINGS, metadata_key, placement};
 use crate::subspace::Subspace;
 
 /// The options of a collection: schema, placement and indexes.
@@ -58,6 +64,8 @@ struct StoredMetadata {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     /// Parsed separately, so that no schema makes the metadata unreadable.
     schema: Option<Box<RawValue>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    readings: BTreeMap<String, Reading>,
 }
 
 /// The metadata of a collection.
@@ -66,32 +74,75 @@ pub(crate) struct Metadata {
     pub(crate) generation: u64,
     pub(crate) options: CollectionOptions,
     dialect: Dialect,
+    /// By the names of the indexes that have one.
+    readings: BTreeMap<String, Reading>,
 }
+
+/// The indexes with their readings applied, by their names.
+pub(super) type TuplesByIndex = BTreeMap<String, Arc<DocumentTuples>>;
 
 impl Metadata {
     /// The metadata of a new collection.
-    pub(crate) fn new(options: CollectionOptions) -> Result<Self, DocumentError> {
-        let mut metadata = Self {
-            generation: 0,
-            options: CollectionOptions::default(),
-            dialect: Dialect::Standard,
-        };
-        metadata.change(options)?;
+    pub(super) fn new(
+        options: CollectionOptions,
+        words: Vocabulary<'_>,
+    ) -> Result<Self, DocumentError> {
+        let (empty, readings) = Default::default();
+        let mut metadata =
+            Self { generation: 1, options: empty, dialect: Dialect::Standard, readings };
+        metadata.change(options, words)?;
         Ok(metadata)
     }
 
-    /// Begins the next generation. Only the options that change are checked, so a stored schema
-    /// keeps its meaning and cannot block other changes.
-    pub(crate) fn change(&mut self, options: CollectionOptions) -> Result<(), DocumentError> {
+    /// Only the options that change are checked, so a stored schema or index keeps its meaning and
+    /// cannot block other changes.
+    pub(super) fn change(
+        &mut self,
+        options: CollectionOptions,
+        words: Vocabulary<'_>,
+    ) -> Result<(), DocumentError> {
         if options.schema != self.options.schema {
             self.dialect = Dialect::Standard;
             options.schema.as_ref().map(|it| Schema::compile(it, self.dialect)).transpose()?;
         }
-        let mut added = options.indexes.iter().filter(|it| !self.options.indexes.contains(it));
-        added.try_for_each(DocumentIndex::check_new)?;
+        for added in options.indexes.iter().filter(|it| !self.options.indexes.contains(it)) {
+            added.check_new()?;
+            let earlier = self.reading(added.name.trim_end_matches(SUCCESSOR_SUFFIX));
+            self.readings.insert(added.name.clone(), Reading::of(added, words, &earlier)?);
+        }
+        self.readings.retain(|name, reading| {
+            *reading != Reading::default() && options.indexes.iter().any(|it| it.name == *name)
+        });
         self.options = options;
-        self.generation += 1;
-        Ok(self.definition()?.validate()?)
+        Ok(self.definition(words.declared)?.0.validate()?)
+    }
+
+    pub(super) fn reading(&self, index: &str) -> Reading {
+        self.readings.get(index).cloned().unwrap_or_default()
+    }
+
+    /// Lets a successor become the index that it was built for, unless it is gone.
+    pub(super) fn promote(
+        &mut self,
+        successor: &DocumentIndex,
+        index: &DocumentIndex,
+    ) -> Result<(), DocumentError> {
+        let indexes = &mut self.options.indexes;
+        let Some(place) = indexes.iter().position(|it| it == successor) else { return Ok(()) };
+        indexes.remove(place);
+        let replaced = indexes.iter_mut().find(|it| it.name == index.name);
+        *replaced.ok_or_else(|| DocumentError::no_index(&index.name))? = index.clone();
+        self.readings.remove(&index.name);
+        let reading = self.readings.remove(&successor.name);
+        self.readings.extend(reading.map(|reading| (index.name.clone(), reading)));
+        Ok(())
+    }
+
+    /// Returns whether an index is the same in both.
+    pub(super) fn agrees_on(&self, other: &Self, name: &str) -> bool {
+        let [own, others] =
+            [self, other].map(|it| it.options.indexes.iter().find(|it| it.name == name));
+        own == others && self.readings.get(name) == other.readings.get(name)
     }
 
     /// The key of the metadata: in the partition of the collection's prefix, whatever its
@@ -128,7 +179,9 @@ impl Metadata {
             to_raw_value(&schema)
         });
         let (generation, schema) = (self.generation, schema.transpose().map_err(not_json)?);
-        let stored = StoredMetadata { format: FORMAT, generation, partitions, indexes, schema };
+        let readings = self.readings.clone();
+        let format = if readings.is_empty() { FORMAT } else { FORMAT_WITH_READINGS };
+        let stored = StoredMetadata { format, generation, partitions, indexes, schema, readings };
         let bytes = serde_json::to_vec(&stored).map_err(not_json)?;
         Ok(StoredValue::new(bytes)?)
     }
@@ -139,16 +192,21 @@ impl Metadata {
         };
         let found: StoredMetadata = serde_json::from_slice(stored.as_bytes())
             .map_err(|error| damaged(error.to_string()))?;
-        let StoredMetadata { format, generation, partitions, indexes, schema } = found;
-        if format != FORMAT {
-            return Err(damaged(format!("unsupported format {format}, expected {FORMAT}")));
+        let StoredMetadata { format, generation, partitions, indexes, schema, readings } = found;
+        if format != FORMAT && format != FORMAT_WITH_READINGS {
+            return Err(damaged(format!("unsupported format {format}; upgrade this client")));
         }
         let placement = placement(partitions);
         // A schema that cannot be parsed is kept as its text, which refuses every write.
         let mut schema =
             schema.map(|raw| serde_json::from_str(raw.get()).unwrap_or_else(|_| raw.get().into()));
         let dialect = schema.as_mut().map_or(Dialect::Standard, Dialect::unmark);
-        Ok(Self { generation, options: CollectionOptions { schema, placement, indexes }, dialect })
+        Ok(Self {
+            generation,
+            options: CollectionOptions { schema, placement, indexes },
+            dialect,
+            readings,
+        })
     }
 
     /// The compiled schema.
@@ -158,13 +216,32 @@ impl Metadata {
     }
 
     /// The definition for the index layer.
-    pub(crate) fn definition(&self) -> Result<CollectionDefinition<DocumentCodec>, DocumentError> {
-        let CollectionOptions { placement, indexes, .. } = &self.options;
-        let definition = CollectionDefinition::new(DocumentCodec::with(indexes)?)
-            .placement(*placement)
-            .generation(self.generation);
-        indexes
-            .iter()
-            .try_fold(definition, |definition, index| Ok(definition.index(index.definition()?)))
+    pub(super) fn definition(
+        &self,
+        declared: &Declared,
+    ) -> Result<(CollectionDefinition<DocumentCodec>, TuplesByIndex), DocumentError> {
+        let definition = CollectionDefinition::new(DocumentCodec).placement(self.options.placement);
+        let (mut definition, mut all) = (definition.generation(self.generation), BTreeMap::new());
+        for index in &self.options.indexes {
+            let is_spoiled = declared.spoiled.contains(&index.name);
+            let tuples =
+                Arc::new(DocumentTuples::new(index, &self.reading(&index.name), is_spoiled)?);
+            definition = definition.index(index.definition(tuples.clone())?);
+            all.insert(index.name.clone(), tuples);
+        }
+        Ok((definition, all))
+    }
+}
+
+impl Declared {
+    pub(super) fn decode(stored: Option<StoredValue>) -> Result<Option<Self>, DocumentError> {
+        let declared = stored.map(|stored| serde_json::from_slice(stored.as_bytes())).transpose();
+        declared.map_err(|error| DocumentError::corrupt("the list of kinds", error))
+    }
+
+    pub(super) fn write(&self, tx: &Transaction, subspace: &Subspace) -> Result<(), DocumentError> {
+        let json = serde_json::to_vec(self)
+            .map_err(|error| DocumentError::NotJson { problem: error.to_string() })?;
+        Ok(tx.set(Self::key(subspace)?, StoredValue::new(json)?)?)
     }
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::codec::Body;
 use super::metadata::Metadata;
 use super::opened::{Condition, DocumentWrite, is_outdated};
-use super::{Collection, Document, DocumentError, DocumentId, Patch};
+use super::{Collection, Document, DocumentError, DocumentId, FieldPath, Patch, element, operand};
 use crate::index::Reader;
 
 /// The last write of [`Collection::modify`] for each id.
@@ -147,10 +147,31 @@ impl Collection {
         patch: &Patch,
     ) -> Result<Value, DocumentError> {
         let patched = self.modify(tx, id, |old| {
-            let patched = patch.apply(old.value()?)?;
+            let patched = self.patched(old.value()?, patch)?;
             Ok::<_, DocumentError>((patched.clone(), patched))
         });
         patched.await?.ok_or_else(|| DocumentError::Missing { id: id.clone() })
+    }
+
+    /// Applies a patch to a value, by the kinds of the collection and the names of its model.
+    ///
+    /// # Errors
+    /// If the patch does not apply, or writes a field that the model lacks.
+    #[doc(hidden)]
+    pub fn patched(&self, document: Value, patch: &Patch) -> Result<Value, DocumentError> {
+        let opened = self.opened();
+        let is_same = |pointer: &str, found: &Value, wanted: &Value| {
+            let place = self.vocabulary(&opened.declared).locate(&FieldPath::of_pointer(pointer));
+            let Some(holds) = place.ok().map(|it| it.holds) else { return false };
+            let form = |value: &Value| match holds.kind() {
+                Some(kind) => kind.form(value),
+                None if value.is_array() || value.is_object() => None,
+                None => operand::converted(holds, &element(value), false),
+            };
+            form(found).is_some_and(|found| Some(found) == form(wanted))
+        };
+        let renamed = self.model.as_ref().map(|model| model.stored_patch(patch)).transpose()?;
+        Ok(renamed.as_ref().unwrap_or(patch).apply_with(document, &is_same)?)
     }
 
     /// Replaces a document with the first result of `change`, and returns the second. Changes of

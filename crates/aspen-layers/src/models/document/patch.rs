@@ -111,14 +111,32 @@ impl Patch {
     ///
     /// # Errors
     /// [`PatchError`] when an operation does not apply.
-    pub fn apply(&self, mut document: Value) -> Result<Value, PatchError> {
+    pub fn apply(&self, document: Value) -> Result<Value, PatchError> {
+        self.apply_with(document, &|_, _, _| false)
+    }
+
+    /// `is_same` may also let a `test` pass, given its pointer, the value there and its operand.
+    pub(super) fn apply_with(
+        &self,
+        mut document: Value,
+        is_same: IsSame<'_>,
+    ) -> Result<Value, PatchError> {
         match self {
             Self::Merge(patch) => merge(&mut document, patch),
-            Self::Operations(Operations(patch)) => apply(&mut document, patch)?,
+            Self::Operations(Operations(patch)) => apply(&mut document, patch, is_same)?,
         }
         Ok(document)
     }
+
+    pub(super) fn to_value(&self) -> Value {
+        match self {
+            Self::Merge(patch) => patch.clone(),
+            Self::Operations(Operations(patch)) => serde_json::to_value(patch).unwrap_or_default(),
+        }
+    }
 }
+
+type IsSame<'a> = &'a dyn Fn(&str, &Value, &Value) -> bool;
 
 /// RFC 7386. `json_patch` would move an object's last field into the place of a removed one.
 fn merge(target: &mut Value, patch: &Value) {
@@ -146,7 +164,11 @@ fn move_to_end(document: &mut Value, field: &Pointer) -> Option<()> {
 
 /// Applies operations one by one, and checks limits before each: otherwise a few operations that
 /// copy the document into itself could exhaust the memory or the stack.
-fn apply(document: &mut Value, patch: &[PatchOperation]) -> Result<(), PatchError> {
+fn apply(
+    document: &mut Value,
+    patch: &[PatchOperation],
+    is_same: IsSame<'_>,
+) -> Result<(), PatchError> {
     let mut len = shape::len_bytes(document);
     for (at, operation) in patch.iter().enumerate() {
         let added = added_by(document, operation)
@@ -161,16 +183,22 @@ fn apply(document: &mut Value, patch: &[PatchOperation]) -> Result<(), PatchErro
             let problem = "the document would exceed twice DOCUMENT_BYTES_MAX".to_owned();
             return Err(does_not_apply(at, operation, problem));
         }
-        apply_one(document, operation).map_err(|kind| refused(at, operation, &kind))?;
+        apply_one(document, operation, is_same).map_err(|kind| refused(at, operation, &kind))?;
     }
     Ok(())
 }
 
-fn apply_one(document: &mut Value, operation: &PatchOperation) -> Result<(), PatchErrorKind> {
+fn apply_one(
+    document: &mut Value,
+    operation: &PatchOperation,
+    is_same: IsSame<'_>,
+) -> Result<(), PatchErrorKind> {
     // `json_patch` tells 10 from 10.0, which RFC 6902 (section 4.6) compares by value.
     if let PatchOperation::Test(test) = operation {
         let found = document.pointer(test.path.as_str()).ok_or(PatchErrorKind::InvalidPointer)?;
-        return is_equal(found, &test.value).then_some(()).ok_or(PatchErrorKind::TestFailed);
+        let passes =
+            is_equal(found, &test.value) || is_same(test.path.as_str(), found, &test.value);
+        return passes.then_some(()).ok_or(PatchErrorKind::TestFailed);
     }
     match operation {
         PatchOperation::Remove(remove) => move_to_end(document, &remove.path),

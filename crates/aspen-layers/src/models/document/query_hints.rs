@@ -1,30 +1,37 @@
 //! Prepares a collection's records for one query.
 
+use std::ops::Bound::{Excluded, Included};
+use std::sync::Arc;
+
 use aspen_core::runtime::boxed;
 use aspen_txn::TransactionError;
 
 use super::codec::DocumentCodec;
-use super::field::ID_PATH;
+use super::field::{FieldPath, ID_PATH};
 use super::metadata::Metadata;
+use super::model::ValueType;
 use super::opened::{OpenedCollection, is_outdated};
+use super::resolved::ResolvedFields;
+use super::view::DocumentView;
 use super::{Collection, DocumentError};
 use crate::index::{self, Catalog, Intent, Reader};
+use crate::models::declared::Missing;
 use crate::models::document_layout::integer_of;
 use crate::models::field_list::FieldList;
-use crate::query::{Order, Predicate, Query, QueryError, QueryHints, Test, field};
+use crate::query::{Interval, Order, Predicate, Query, QueryError, QueryHints, Test, field};
 use crate::tuple::Element;
 
 /// The field that many documents repeat their id in.
 const ID_FIELD: &str = "id";
 
 impl Collection {
-    /// Returns the records with the indexes of the state that `reader` reads.
+    /// Returns the records with the indexes of the state that `reader` reads, and the query in their terms.
     #[boxed]
     pub(super) async fn queried(
         &self,
         reader: &Reader,
-        query: &Query,
-    ) -> Result<index::Collection<DocumentCodec>, DocumentError> {
+        mut query: Query,
+    ) -> Result<(index::Collection<DocumentCodec>, Query), DocumentError> {
         let mut opened = self.opened();
         let mut catalogs = catalogs_for(&opened, reader).await?;
         let indexes = &opened.metadata.options.indexes;
@@ -41,18 +48,37 @@ impl Collection {
             }
             catalogs = catalogs_for(&opened, reader).await?;
         }
-        if let Some(known) = &self.known_fields {
-            known.warn_of_others(query, &opened);
-        }
+        let fields = self.resolve(&mut query, &opened)?;
+        let listed = match may_rule_out_alias(&fields, &opened) {
+            true => self.field_list(reader, &catalogs).await?.filter(|it| !it.names().is_empty()),
+            false => None,
+        };
         let mut hints = QueryHints {
             index: self.named_index.clone(),
             catalogs: Some(catalogs.into()),
             ..QueryHints::default()
         };
         if !opened.fields.has_unrelated_ids() {
-            self.hint_ids(reader, query, &mut hints).await?;
+            self.hint_ids(reader, &query, &fields, &mut hints).await?;
         }
-        Ok(index::Collection { inner: opened.records.inner.clone(), hints })
+        let inner = opened.records.inner.clone();
+        let coerces = self.model.as_ref().is_some_and(|model| model.coerces);
+        let view = Arc::new(DocumentView { fields, opened, coerces, listed });
+        Ok((index::Collection { inner, hints, view: Some(view) }, query))
+    }
+
+    fn resolve(
+        &self,
+        query: &mut Query,
+        opened: &OpenedCollection,
+    ) -> Result<ResolvedFields, DocumentError> {
+        let (words, mut fields) = (self.vocabulary(&opened.declared), ResolvedFields::default());
+        let locate = |path: &FieldPath| words.locate(path);
+        query.filter = fields.filter(std::mem::take(&mut query.filter), &locate)?;
+        for order in &mut query.order {
+            order.path = fields.order(&order.path, &locate)?;
+        }
+        Ok(fields)
     }
 
     /// Lets the id stand for the field `id`, if the field list shows that they have never differed.
@@ -60,11 +86,18 @@ impl Collection {
         &self,
         reader: &Reader,
         query: &Query,
+        fields: &ResolvedFields,
         hints: &mut QueryHints,
     ) -> Result<(), DocumentError> {
         let mut tests = Vec::new();
         id_tests(&query.filter, &mut tests);
-        let is_id = |order: &Order| self.fills_id_field && order.path == ID_FIELD;
+        let Some(id) = fields.0.get(ID_FIELD) else { return Ok(()) };
+        let is_filled = matches!(&id.place.fallbacks[..], [(_, it)] if it.missing == Missing::Id && it.aliases.is_empty());
+        if !is_filled && !id.place.fallbacks.is_empty() {
+            return Ok(());
+        }
+        let is_id =
+            |order: &Order| is_filled && id.holds != ValueType::Number && order.path == ID_FIELD;
         if tests.is_empty() && !query.order.iter().any(is_id) {
             return Ok(());
         }
@@ -105,7 +138,14 @@ impl Collection {
     }
 }
 
-/// Collects the tests of the field `id` that must hold, and that a document without it fails.
+/// Returns whether the field list may show that no document has an alias, so that indexes serve.
+fn may_rule_out_alias(fields: &ResolvedFields, opened: &OpenedCollection) -> bool {
+    let mut fallbacks = fields.0.values().flat_map(|field| &field.place.fallbacks);
+    let is_unseen = |alias: &String| !opened.fields.has_seen(alias);
+    !opened.tuples.is_empty()
+        && fallbacks.any(|(at, it)| *at == 0 && it.aliases.iter().any(is_unseen))
+}
+
 /// Reads the catalogs. A transaction that is older than the handle runs again.
 async fn catalogs_for(
     opened: &OpenedCollection,
@@ -124,6 +164,7 @@ async fn catalogs_for(
     Ok(catalogs?)
 }
 
+/// Collects the tests of the field `id` that must hold, and that a document without it fails.
 fn id_tests<'a>(predicate: &'a Predicate, tests: &mut Vec<&'a Test>) {
     match predicate {
         Predicate::Field { path, test } if path == ID_FIELD && !test.passes(&Element::Null) => {
@@ -140,14 +181,25 @@ fn implied(test: &Test, list: &FieldList) -> Option<Predicate> {
     if list.names().is_empty() {
         return None;
     }
-    if !list.differs_from_id {
-        return Some(Predicate::Field { path: ID_PATH.to_owned(), test: test.clone() });
-    }
-    let Test::In(values) = test else { return None };
+    let values = match test {
+        Test::In(values) => values,
+        Test::Within(Interval {
+            lower: Included(Element::Tuple(_)) | Excluded(Element::Tuple(_)),
+            ..
+        })
+        | Test::Within(Interval {
+            upper: Included(Element::Tuple(_)) | Excluded(Element::Tuple(_)),
+            ..
+        }) => return None,
+        test => {
+            let of_id = Predicate::Field { path: ID_PATH.to_owned(), test: test.clone() };
+            return (!list.differs_from_id).then_some(of_id);
+        }
+    };
     let ids = values.iter().filter_map(|value| match value {
         Element::String(text) => Some(text.clone()),
         Element::Tuple(number) => integer_of(number).map(|integer| integer.to_string()),
         _ => None,
     });
-    (!list.differs_from_integer_id).then(|| field(ID_PATH).is_in(ids))
+    (!list.differs_from_id || !list.differs_from_integer_id).then(|| field(ID_PATH).is_in(ids))
 }

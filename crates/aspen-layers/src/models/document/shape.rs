@@ -1,10 +1,12 @@
 //! Strict parsing of JSON, and the size and depth limits of documents.
 
+use aspen_core::InvalidRequest;
 use serde_json::Value;
 
 use super::DocumentError;
 use crate::index::COLLECTION_RECORD_BYTES_MAX;
-use crate::number::{check_json_numbers, json_numbers};
+use crate::kind::Decimal;
+use crate::number::{check_json_numbers, json_numbers, string_len};
 
 /// The largest document, in bytes of compact JSON.
 pub const DOCUMENT_BYTES_MAX: usize = COLLECTION_RECORD_BYTES_MAX;
@@ -67,18 +69,70 @@ pub(crate) fn len_bytes(value: &Value) -> usize {
     }
 }
 
-/// Parses the JSON text of a document or a patch. Unlike serde_json, it rejects integers beyond 64
-/// bits instead of converting them to floats.
+/// Parses the JSON text of a document or a patch. Unlike serde_json, it refuses what it would
+/// change: a number that would lose digits, or a name that occurs twice in an object.
 ///
 /// # Errors
-/// [`DocumentError::NotJson`]; [`DocumentError::IntegerOutOfRange`].
+/// [`DocumentError::NotJson`]; [`DocumentError::IntegerOutOfRange`]; [`DocumentError::Invalid`].
 pub fn parse(text: &[u8]) -> Result<Value, DocumentError> {
+    let names = count_names(text)?;
     let value = serde_json::from_slice(text)
         .map_err(|error| DocumentError::NotJson { problem: error.to_string() })?;
-    match integer_out_of_range(text) {
-        Some(digits) => Err(DocumentError::IntegerOutOfRange { digits }),
-        None => check_numbers(text).map(|()| value),
+    if let Some(digits) = integer_out_of_range(text) {
+        return Err(DocumentError::IntegerOutOfRange { digits });
     }
+    check_numbers(text)?;
+    check_digits(text)?;
+    let repeated = "a name occurs twice in one object; keep one of the two fields";
+    (names == count_fields(&value)).ok_or_else(|| InvalidRequest::new(repeated))?;
+    Ok(value)
+}
+
+/// Counts the names in a JSON text, and refuses those that serde_json takes for its own.
+pub(super) fn count_names(mut text: &[u8]) -> Result<usize, InvalidRequest> {
+    let mut count = 0;
+    while let Some(start) = text.iter().position(|byte| *byte == b'"') {
+        let string;
+        (string, text) = text[start..].split_at(string_len(&text[start..]));
+        if text.trim_ascii_start().starts_with(b":") {
+            count += 1;
+            let may_be_reserved = matches!(string, [_, b'$' | b'\\', ..]);
+            let name = may_be_reserved.then(|| serde_json::from_slice::<String>(string).ok());
+            if let Some(name) = name.flatten().filter(|it| it.starts_with("$serde_json::private::"))
+            {
+                return Err(InvalidRequest::new(format!(
+                    "the name {name:?} is reserved; rename that field"
+                )));
+            }
+        }
+    }
+    Ok(count)
+}
+
+/// Counts the fields at any depth.
+pub(super) fn count_fields(value: &Value) -> usize {
+    match value {
+        Value::Object(fields) => fields.len() + fields.values().map(count_fields).sum::<usize>(),
+        Value::Array(items) => items.iter().map(count_fields).sum(),
+        _ => 0,
+    }
+}
+
+/// Refuses a number that a float would change. One with more digits than it needs is the same float.
+fn check_digits(text: &[u8]) -> Result<(), InvalidRequest> {
+    // A float holds any 15 digits, unless they are very small.
+    let may_change = |token: &&[u8]| token.len() > 15 || token.iter().any(u8::is_ascii_alphabetic);
+    for token in json_numbers(text).filter(may_change).map(String::from_utf8_lossy) {
+        let float = token.parse().unwrap_or_default();
+        if token.contains(['.', 'e', 'E'])
+            && !Decimal::parse(&token).is_some_and(|it| it.is_print_of(float))
+        {
+            return Err(InvalidRequest::new(format!(
+                "the number {token:.40} would be rounded to {float:?}; write it as a string, and give its field the kind decimal"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a JSON text with a number that other programs could not parse.

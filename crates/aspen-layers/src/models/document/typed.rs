@@ -9,8 +9,9 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::merge::with_unknown_fields;
-use super::unknown_fields::KnownFields;
-use super::{Collection, CollectionOptions, Document, DocumentError, DocumentId, DocumentIndex};
+use super::{
+    Collection, CollectionOptions, Document, DocumentError, DocumentId, DocumentIndex, Model,
+};
 use crate::index::Reader;
 
 /// A Rust type whose values are stored as documents. Serde defines its JSON form, and this trait
@@ -61,6 +62,11 @@ pub trait DocumentType: Serialize + DeserializeOwned + Send + Sync {
         Vec::new()
     }
 
+    /// The names, kinds and defaults of its fields.
+    fn model() -> Model {
+        Model::of::<Self>()
+    }
+
     /// The options with which a collection of such documents is created.
     fn options() -> CollectionOptions {
         let (schema, indexes) = (Self::schema(), Self::indexes());
@@ -72,23 +78,46 @@ pub trait DocumentType: Serialize + DeserializeOwned + Send + Sync {
 #[derive(Debug)]
 pub struct TypedCollection<T> {
     collection: Collection,
+    modelled: Collection,
     of: PhantomData<fn() -> T>,
 }
 
 impl<T> Clone for TypedCollection<T> {
     fn clone(&self) -> Self {
-        Self { collection: self.collection.clone(), of: PhantomData }
+        Self {
+            collection: self.collection.clone(),
+            modelled: self.modelled.clone(),
+            of: PhantomData,
+        }
     }
 }
 
 impl<T: DocumentType> TypedCollection<T> {
     /// A typed view of a collection.
-    pub fn new(mut collection: Collection) -> Self {
-        collection.known_fields = KnownFields::of::<T>().map(Arc::new);
-        Self { collection, of: PhantomData }
+    pub fn new(collection: Collection) -> Self {
+        Self::with_model(collection, Arc::new(T::model()))
     }
 
-    /// The underlying collection.
+    /// Like [`TypedCollection::new`], for a caller that has the type's model already.
+    #[doc(hidden)]
+    pub fn with_model(collection: Collection, model: Arc<Model>) -> Self {
+        Self { modelled: collection.with_model(model), collection, of: PhantomData }
+    }
+
+    /// Returns a handle whose queries use this index; see [`Collection::using_index`].
+    #[must_use]
+    pub fn using_index(&self, name: &str) -> Self {
+        let (collection, modelled) =
+            (self.collection.using_index(name), self.modelled.using_index(name));
+        Self { collection, modelled, of: PhantomData }
+    }
+
+    /// The underlying collection, whose queries see documents as the type does.
+    pub fn modelled(&self) -> &Collection {
+        &self.modelled
+    }
+
+    /// The underlying collection, whose queries see what is stored.
     pub fn collection(&self) -> &Collection {
         &self.collection
     }
@@ -190,9 +219,11 @@ impl<T: DocumentType> TypedCollection<T> {
 }
 
 fn json<T: Serialize>(value: &T) -> Result<Value, DocumentError> {
-    serde_json::to_value(value).map_err(|error| DocumentError::OtherType {
-        id: None,
-        type_name: std::any::type_name::<T>(),
-        problem: error.to_string(),
+    crate::check_finite(value).and_then(|()| serde_json::to_value(value)).map_err(|error| {
+        DocumentError::OtherType {
+            id: None,
+            type_name: std::any::type_name::<T>(),
+            problem: error.to_string(),
+        }
     })
 }

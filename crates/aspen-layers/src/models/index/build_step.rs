@@ -178,7 +178,7 @@ impl<C: Codec> BuildStep<'_, C> {
             let first_part = FirstPart::decode(&stored, value)?;
             let record =
                 self.inner.record_of(&key, first_part.read(&reader, self.keys, &key).await?)?;
-            let new = definition.entries_of(&self.inner.codec, entries, &key, &record)?;
+            let new = definition.entries_with(&self.inner.codec, entries, &key, &record, true)?;
             count += new.len();
             bytes +=
                 new.iter().map(|(key, value)| key.as_bytes().len() + value.len()).sum::<usize>();

@@ -4,6 +4,7 @@
 
 use aspen_core::Value;
 
+use super::definition::SUCCESSOR_SUFFIX;
 use super::keys::next_index;
 use super::{Codec, IndexDefinition, IndexError, IndexState, Placement};
 use crate::tuple::{self, Element, Tuple, UnpackError};
@@ -89,6 +90,7 @@ impl Catalog {
         let before = self.clone();
         if generation > self.generation {
             self.generation = generation;
+            self.promote_successors(indexes);
             for stored in &mut self.indexes {
                 if indexes.iter().all(|index| index.name != stored.name) {
                     stored.state = IndexState::Dropping;
@@ -110,6 +112,23 @@ impl Catalog {
             self.indexes.push(StoredIndex { number, name, state, definition: described });
         }
         *self != before
+    }
+
+    /// Gives a successor the name of the index that it replaces, once that has its definition.
+    fn promote_successors<C: Codec>(&mut self, indexes: &[IndexDefinition<C>]) {
+        for index in indexes {
+            let name = format!("{}{SUCCESSOR_SUFFIX}", index.name);
+            let successor = self.index(&name).filter(|it| it.definition == index.to_string());
+            let is_left = indexes.iter().all(|other| other.name != name);
+            let Some(number) = successor.filter(|_| is_left).map(|it| it.number) else { continue };
+            for stored in &mut self.indexes {
+                if stored.number == number {
+                    stored.name.clone_from(&index.name);
+                } else if stored.name == index.name {
+                    stored.state = IndexState::Dropping;
+                }
+            }
+        }
     }
 
     /// The indexes that writes update, with their definitions.

@@ -16,7 +16,7 @@ use super::write::{PartitionWrite, PreparedWrite};
 use super::{
     Change, Codec, CollectionDefinition, IndexDefinition, IndexError, IndexState, Placement, Reader,
 };
-use crate::query::QueryHints;
+use crate::query::{FieldView, QueryHints};
 use crate::subspace::Subspace;
 
 /// A collection of indexed records. Every write through the collection updates the indexes in the
@@ -27,6 +27,7 @@ use crate::subspace::Subspace;
 pub struct Collection<C: Codec> {
     pub(crate) inner: Arc<CollectionInner<C>>,
     pub(crate) hints: QueryHints,
+    pub(crate) view: Option<Arc<dyn FieldView<C>>>,
 }
 
 pub(crate) struct CollectionInner<C: Codec> {
@@ -47,7 +48,7 @@ pub(crate) struct CollectionInner<C: Codec> {
 
 impl<C: Codec> Clone for Collection<C> {
     fn clone(&self) -> Self {
-        Self { inner: self.inner.clone(), hints: self.hints.clone() }
+        Self { inner: self.inner.clone(), hints: self.hints.clone(), view: self.view.clone() }
     }
 }
 
@@ -99,7 +100,7 @@ impl<C: Codec> Collection<C> {
             statistics_cache,
             pending_generation: is_pending.then_some(generation),
         };
-        Ok(Self { inner: Arc::new(inner), hints: QueryHints::default() })
+        Ok(Self { inner: Arc::new(inner), hints: QueryHints::default(), view: None })
     }
 
     /// The database that it is part of.

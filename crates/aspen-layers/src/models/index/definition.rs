@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aspen_core::InvalidRequest;
 
-use super::{Codec, Placement};
+use super::{Codec, IndexError, Placement};
 use crate::query::Predicate;
 use crate::tuple::{Element, Tuple};
 
@@ -18,6 +18,23 @@ pub const COLUMNS_MAX: usize = 16;
 /// A function that computes a record's index entries: tuples with one element per index column.
 pub type Extractor<C> =
     Arc<dyn Fn(&<C as Codec>::Key, &<C as Codec>::Record) -> Vec<Tuple> + Send + Sync>;
+
+/// Ends the name of an index that is built to replace another, whose name it then takes.
+pub(crate) const SUCCESSOR_SUFFIX: &str = " (next)";
+
+/// Computes a record's tuples for an index whose columns are fields. It applies the filter too.
+pub(crate) trait TupleSource<C: Codec>: fmt::Display + Send + Sync {
+    /// A record that `is_new` to the index may be refused. One that is in it must stay removable.
+    fn tuples(
+        &self,
+        key: &C::Key,
+        record: &C::Record,
+        is_new: bool,
+    ) -> Result<Vec<Tuple>, IndexError>;
+
+    /// Whether the tuples pair the values of several columns, instead of having all combinations.
+    fn is_paired(&self) -> bool;
+}
 
 /// One element of an index's tuples.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +83,7 @@ pub struct IndexDefinition<C: Codec> {
     pub(crate) unique: bool,
     pub(crate) only: Predicate,
     pub(crate) extractor: Option<Extractor<C>>,
+    pub(crate) source: Option<Arc<dyn TupleSource<C>>>,
     pub(crate) version: u32,
 }
 
@@ -79,6 +97,7 @@ impl<C: Codec> IndexDefinition<C> {
             unique: false,
             only: Predicate::Everything,
             extractor: None,
+            source: None,
             version: 0,
         }
     }
@@ -184,6 +203,11 @@ impl<C: Codec> IndexDefinition<C> {
         self.columns.iter().any(|column| column.each)
     }
 
+    /// Whether conditions on two columns may be met by different tuples of a record.
+    pub(crate) fn is_paired(&self) -> bool {
+        self.extractor.is_some() || self.source.as_ref().is_some_and(|it| it.is_paired())
+    }
+
     fn validate(&self, placement: Placement) -> Result<(), InvalidRequest> {
         let say = |what: &str| Err(InvalidRequest::new(format!("index `{}` {what}", self.name)));
         match self {
@@ -208,6 +232,7 @@ impl<C: Codec> Clone for IndexDefinition<C> {
             covering: self.covering.clone(),
             only: self.only.clone(),
             extractor: self.extractor.clone(),
+            source: self.source.clone(),
             ..*self
         }
     }
@@ -229,6 +254,7 @@ impl<C: Codec> fmt::Display for IndexDefinition<C> {
         if self.only != Predicate::Everything {
             write!(f, " where {}", self.only)?;
         }
+        self.source.iter().try_for_each(|source| write!(f, "{source}"))?;
         match self.version {
             0 => Ok(()),
             version => write!(f, " version {version}"),

@@ -79,16 +79,23 @@ impl<C: Codec> IndexDefinition<C> {
         key: &C::Key,
         record: &C::Record,
     ) -> Result<BTreeMap<Key, Value>, IndexError> {
-        let all = std::slice::from_ref(self);
-        let holds = self.only.holds(&mut |path| field_values(codec, all, key, record, path))?;
-        if !holds {
-            return Ok(BTreeMap::new());
-        }
+        self.entries_with(codec, entries, key, record, false)
+    }
+
+    /// Like [`IndexDefinition::entries_of`], for a record that is new to the index or not.
+    pub(crate) fn entries_with(
+        &self,
+        codec: &C,
+        entries: &Subspace,
+        key: &C::Key,
+        record: &C::Record,
+        is_new: bool,
+    ) -> Result<BTreeMap<Key, Value>, IndexError> {
+        let tuples = self.tuples(codec, key, record, is_new)?;
         let mut covered = Tuple::new();
-        for path in &self.covering {
+        for path in self.covering.iter().filter(|_| !tuples.is_empty()) {
             covered.push(self.one_value(codec, key, record, path)?);
         }
-        let tuples = self.tuples(codec, key, record)?;
         tuples.into_iter().map(|tuple| self.entry(entries, key, &tuple, &covered)).collect()
     }
 
@@ -98,10 +105,16 @@ impl<C: Codec> IndexDefinition<C> {
         codec: &C,
         key: &C::Key,
         record: &C::Record,
+        is_new: bool,
     ) -> Result<Vec<Tuple>, IndexError> {
-        let tuples = match &self.extractor {
-            Some(extractor) => extractor(key, record),
-            None => self.combinations(codec, key, record)?,
+        let all = std::slice::from_ref(self);
+        let tuples = match (&self.source, &self.extractor) {
+            (Some(source), _) => source.tuples(key, record, is_new)?,
+            _ if !self.only.holds(&mut |path| field_values(codec, all, key, record, path))? => {
+                Vec::new()
+            }
+            (_, Some(extractor)) => extractor(key, record),
+            (_, None) => self.combinations(codec, key, record)?,
         };
         let columns = self.columns.len();
         if let Some(tuple) = tuples.iter().find(|tuple| tuple.elements().len() != columns) {

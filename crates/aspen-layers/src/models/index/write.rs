@@ -68,7 +68,7 @@ impl<C: Codec> PartitionWrite<'_, C> {
         let mut diffs = Vec::new();
         for changed in changed_records.values() {
             let entries_after = match &changed.after {
-                Some(record) => self.entries(&catalog, &changed.key, record)?,
+                Some(record) => self.entries(&catalog, &changed.key, record, true)?,
                 None => vec![BTreeMap::new(); catalog.maintained.len()],
             };
             diffs.push(EntryDiff::between(&changed.entries_before, entries_after));
@@ -154,7 +154,7 @@ impl<C: Codec> PartitionWrite<'_, C> {
         let parts = first_part.parts;
         let bytes = first_part.read(&Reader::from(self.tx), self.keys(), &key).await?;
         let record = self.collection.record_of(&key, bytes)?;
-        let entries_before = self.entries(catalog, &key, &record)?;
+        let entries_before = self.entries(catalog, &key, &record, false)?;
         Ok(ChangedRecord { key, stored, parts, existed: true, entries_before, after: Some(record) })
     }
 
@@ -163,10 +163,11 @@ impl<C: Codec> PartitionWrite<'_, C> {
         catalog: &DecodedCatalog,
         key: &C::Key,
         record: &C::Record,
+        is_new: bool,
     ) -> Result<EntriesByIndex, IndexError> {
         let of_index = catalog.maintained.iter().map(|index| {
             let definition = &self.collection.indexes[index.definition];
-            definition.entries_of(&self.collection.codec, &index.entries, key, record)
+            definition.entries_with(&self.collection.codec, &index.entries, key, record, is_new)
         });
         of_index.collect()
     }

@@ -1,7 +1,12 @@
 //! Cursors of paged queries.
 
+use std::fmt;
+use std::str::FromStr;
+
 use aspen_core::Position;
 use bytes::Bytes;
+use data_encoding::BASE64URL_NOPAD;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::QueryError;
 use super::route::Route;
@@ -16,6 +21,8 @@ const LIVE_VERSION: u8 = 2;
 /// The end of a page; pass it to the next call, in this process or another. All pages are read at
 /// the revision of the first one, unless the cursor is [live](Cursor::live), and by the same
 /// indexes.
+///
+/// `Display`, `FromStr` and serde convert it to and from a string that is safe in a URL.
 #[derive(Clone, Debug, Eq)]
 pub struct Cursor {
     pub(crate) revision: Position,
@@ -101,5 +108,32 @@ impl Cursor {
         let route = Route::decode(kind, indexes);
         let route = route.ok_or_else(|| damaged("its index list is invalid".to_owned()))?;
         Ok(Self { revision, query, route, position, count, is_live, definitions })
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        BASE64URL_NOPAD.encode_write(&self.to_bytes().map_err(|_| fmt::Error)?, f)
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = QueryError;
+
+    fn from_str(text: &str) -> Result<Self, QueryError> {
+        let bytes = BASE64URL_NOPAD.decode(text.as_bytes());
+        Self::from_bytes(&bytes.map_err(|error| QueryError::Cursor { detail: error.to_string() })?)
+    }
+}
+
+impl Serialize for Cursor {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Cursor {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
     }
 }

@@ -14,7 +14,7 @@ use super::candidates::{Candidate, Content, Source, Stream};
 use super::matching::follows_from;
 use super::plan::{Choice, IndexAccess, PlannedAccess};
 use super::slow_log::QueryWork;
-use super::{ORDER_FIELDS_MAX, Order, Predicate, Query, QueryError};
+use super::{FieldView, ORDER_FIELDS_MAX, Order, Predicate, Query, QueryError};
 use crate::index::{Codec, CollectionInner, IndexError, Reader, display_key, field_values, packed};
 use crate::tuple::{self, Element, Tuple};
 
@@ -51,6 +51,7 @@ pub(crate) struct Row<C: Codec> {
 /// A running query.
 pub(crate) struct Execution<C: Codec> {
     pub(crate) inner: Arc<CollectionInner<C>>,
+    pub(crate) view: Option<Arc<dyn FieldView<C>>>,
     pub(crate) reader: Reader,
     pub(crate) query: Query,
     pub(crate) select: Option<Vec<String>>,
@@ -123,6 +124,7 @@ impl<C: Codec> Execution<C> {
         let Candidate { position, key, alternative, content } = candidate;
         let is_match = self.is_proved_by(&content);
         self.work.count_read();
+        let unordered = self.check_entry_order(&key, &content).err();
         let (stored, value, entry) = match content {
             Content::Record(stored, value) => (stored, value, None),
             content => match found.next() {
@@ -139,6 +141,7 @@ impl<C: Codec> Execution<C> {
         {
             return Ok((bytes, None));
         }
+        unordered.map_or(Ok(()), Err)?;
         let mut lookup = |path: &str| self.values(&key, &record, path);
         let (position, presorted) = self.position(position, &key, &mut lookup)?;
         let fields = self.fields(&mut lookup)?;
@@ -154,12 +157,27 @@ impl<C: Codec> Execution<C> {
             return false;
         };
         let index = self.inner.definition(access.definition);
-        follows_from(&self.query.filter, &index.columns, columns)
+        access.is_trusted && follows_from(&self.query.filter, &index.columns, columns)
+    }
+
+    /// Checks the values by which an index has ordered an entry.
+    fn check_entry_order(&self, key: &C::Key, content: &Content) -> Result<(), QueryError> {
+        let (Some(view), PlannedAccess::Index(access), Content::Entry { columns, .. }) =
+            (&self.view, &self.choice.access, content)
+        else {
+            return Ok(());
+        };
+        let index = self.inner.definition(access.definition);
+        self.query.order.iter().take(access.order.fields).try_for_each(|Order { path, .. }| {
+            let value = index.value_at(path, columns, &[]);
+            value.map_or(Ok(()), |value| view.check_ordered(key, path, value))
+        })
     }
 
     /// The row of an entry of a covering index, if it matches.
     fn row_of_entry(&self, candidate: Candidate<C::Key>) -> Result<Option<Row<C>>, QueryError> {
         let Candidate { position, key, content, .. } = candidate;
+        let unordered = self.check_entry_order(&key, &content).err();
         let (PlannedAccess::Index(access), Content::Entry { bytes, columns, covered }) =
             (&self.choice.access, content)
         else {
@@ -174,6 +192,7 @@ impl<C: Codec> Execution<C> {
         if !self.query.filter.holds(&mut lookup)? {
             return Ok(None);
         }
+        unordered.map_or(Ok(()), Err)?;
         let (position, presorted) = self.position(position, &key, &mut lookup)?;
         let (fields, bytes) = (self.fields(&mut lookup)?, ROW_BYTES + bytes.len());
         Ok(Some(Row { position, key, record: None, fields, presorted, bytes }))
@@ -185,7 +204,9 @@ impl<C: Codec> Execution<C> {
         record: &C::Record,
         path: &str,
     ) -> Result<Vec<Element>, QueryError> {
-        Ok(field_values(&self.inner.codec, &self.inner.indexes, key, record, path)?)
+        let viewed = self.view.as_ref().and_then(|view| view.values(key, record, path));
+        let CollectionInner { codec, indexes, .. } = &*self.inner;
+        viewed.unwrap_or_else(|| Ok(field_values(codec, indexes, key, record, path)?))
     }
 
     fn holds(
@@ -264,6 +285,9 @@ impl<C: Codec> Execution<C> {
         let (mut bytes, mut presorted) = (Vec::new(), 0);
         for (number, Order { path, is_descending }) in self.query.order.iter().enumerate() {
             let mut values = lookup(path)?;
+            if let Some((view, value)) = self.view.as_ref().zip(values.first()) {
+                view.check_ordered(key, path, value)?;
+            }
             if values.len() > 1 {
                 let (key, count) = (display_key(key), values.len());
                 return Err(QueryError::OrderOfSeveral { key, path: path.clone(), count });

@@ -43,7 +43,7 @@ impl<C: Codec> Collection<C> {
     #[doc(alias = "hint")]
     pub fn using_index(&self, name: impl Into<String>) -> Self {
         let hints = QueryHints { index: Some(name.into()), ..self.hints.clone() };
-        Self { inner: self.inner.clone(), hints }
+        Self { hints, ..self.clone() }
     }
 
     /// Finds the records that match.
@@ -258,8 +258,8 @@ impl<C: Codec> Collection<C> {
         choice: Choice,
         select: Option<Vec<String>>,
     ) -> Execution<C> {
-        let work = QueryWork::default();
-        Execution { inner: self.inner.clone(), reader, query, select, choice, work }
+        let (work, view) = (QueryWork::default(), self.view.clone());
+        Execution { inner: self.inner.clone(), view, reader, query, select, choice, work }
     }
 
     fn hash_of_definitions(&self, choice: &Choice) -> u64 {

@@ -4,6 +4,7 @@ use aspen_core::KeyRange;
 use bytes::Bytes;
 
 use super::ranges::{beginning_with, disjoint, passing, with_element};
+use super::view::Doubt;
 use super::{Predicate, Test};
 use crate::index::{Codec, Column, IndexDefinition, IndexError};
 use crate::tuple::Element;
@@ -40,22 +41,25 @@ impl IndexMatch {
         index: &IndexDefinition<C>,
         key: &[Column],
         conjuncts: &[Predicate],
+        doubts: &[Doubt],
     ) -> Result<Result<Self, UnusableReason>, IndexError> {
         if !is_implied(&index.only, conjuncts) {
             return Ok(Err("it holds only some records, and the query may want others"));
         }
         // A record without a value has no entry, so a condition must exclude such records.
         let wants = |column: &Column| !column.each || !tests_of(conjuncts, column).is_empty();
-        let all_wanted = match index.extractor {
-            Some(_) => index.columns.iter().any(wants),
-            None => index.columns.iter().all(wants),
+        let all_wanted = match index.is_paired() {
+            true => index.columns.iter().any(wants),
+            false => index.columns.iter().all(wants),
         };
         if !all_wanted {
             return Ok(Err("records without a value are not in it"));
         }
         let conjuncts = Vec::from_iter(conjuncts);
         let found = Self::narrowed(index, key, &conjuncts)?;
-        let split = if index.is_multi_valued() { &[][..] } else { &conjuncts };
+        // Doubtful entries are looked for only right after the fixed columns.
+        let is_doubted = doubts.iter().skip(found.fixed + 1).any(Doubt::exists);
+        let split = if index.is_multi_valued() || is_doubted { &[][..] } else { &conjuncts };
         found.narrowed_by_alternatives(index, key, &conjuncts, split).map(Ok)
     }
 
@@ -121,9 +125,8 @@ impl IndexMatch {
             single += usize::from(values.len() == 1 && single == fixed);
             fixed += 1;
             begins = extended(&begins, &values)?;
-            // An extractor's tuples pair the values of columns, and conditions on two columns may
-            // be met by different tuples. So only the first column can narrow the ranges.
-            if index.extractor.is_some() {
+            // Conditions on the next columns may be met by other tuples.
+            if column.each && index.is_paired() {
                 break;
             }
         }

@@ -14,8 +14,12 @@ pub(crate) struct IndexAccess {
     /// The index's number in each partition.
     pub(crate) numbers: Vec<u32>,
     pub(crate) ranges: Vec<KeyRange>,
+    /// The number of leading columns that have a single value within each range.
+    pub(crate) fixed: usize,
     pub(crate) order: IndexOrder,
     pub(crate) is_covering: bool,
+    /// Whether the entries have the values that the query sees.
+    pub(crate) is_trusted: bool,
     /// Whether each range is the key of one record.
     pub(crate) is_lookup: bool,
     /// Whether a record may have several entries in the ranges.
@@ -77,6 +81,15 @@ impl PlannedAccess {
             Self::Index(access) => vec![access],
             Self::Intersection(all) => all.iter().collect(),
             Self::Union(any) => any.iter().map(|(_, access)| access).collect(),
+        }
+    }
+
+    pub(crate) fn indexes_mut(&mut self) -> Vec<&mut IndexAccess> {
+        match self {
+            Self::Scan { .. } => Vec::new(),
+            Self::Index(access) => vec![access],
+            Self::Intersection(all) => all.iter_mut().collect(),
+            Self::Union(any) => any.iter_mut().map(|(_, access)| access).collect(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Cost-based query planner.
 
+mod doubts;
 mod estimates;
 mod probe;
 
@@ -60,7 +61,7 @@ pub(crate) async fn plan<C: Codec>(
     route: Option<&Route>,
 ) -> Result<Plan, QueryError> {
     InvalidRequest::check_limit("ORDER_FIELDS_MAX", ORDER_FIELDS_MAX, query.order.len())?;
-    let Collection { inner, hints } = collection;
+    let Collection { inner, hints, view } = collection;
     let catalogs = match &hints.catalogs {
         Some(catalogs) => catalogs.clone(),
         None => inner.catalogs(reader).await?.into(),
@@ -99,6 +100,9 @@ pub(crate) async fn plan<C: Codec>(
         Planner { collection, query, select, route, statistics, records, unused, indexes }
             .plan(hash)?;
     probe::prefer_short_key_range(collection, reader, &mut plan).await?;
+    if let Some(view) = view {
+        doubts::settle(collection, &**view, reader, &mut plan).await?;
+    }
     Ok(plan)
 }
 
@@ -171,7 +175,13 @@ impl<C: Codec> Planner<'_, C> {
         let mut unused = Vec::new();
         for (definition, numbers) in &self.indexes {
             let index = self.definition(*definition);
-            match IndexMatch::of(index, &self.collection.inner.primary.columns, conjuncts)? {
+            let doubts = self.collection.view.as_ref().map(|view| view.doubts(index));
+            let key = &self.collection.inner.primary.columns;
+            let found = match doubts.unwrap_or(Some(Vec::new())) {
+                Some(doubts) => IndexMatch::of(index, key, conjuncts, &doubts)?,
+                None => Err("it reads arrays, defaults or former names otherwise than the query"),
+            };
+            match found {
                 Ok(found) => {
                     let entries = self.entries(*definition, numbers, &found);
                     let (definition, numbers) = (*definition, numbers.clone());
@@ -269,8 +279,10 @@ impl<C: Codec> Planner<'_, C> {
             definition: index.definition,
             numbers: index.numbers.clone(),
             ranges: ranges.clone(),
+            fixed: *fixed,
             order,
             is_covering,
+            is_trusted: true,
             is_lookup: index.definition.is_none() && *fixed == definition.columns().len(),
             has_several: definition.is_multi_valued() && !is_one,
             path,

@@ -1,4 +1,4 @@
-//! Warnings about names that stand for more than one field or table.
+//! Errors about names that stand for more than one field or table.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -36,10 +36,14 @@ impl NameClashes {
             let found = RowSource::find(namespace, spelling, read)?.map(|(name, _)| name);
             other_table = other_table.or(found.filter(|name| *name != table));
         }
-        let is_used = |name: &str| names.contains("*") || spellings(names, name).next().is_some();
-        let fields = columns.iter().map(|(name, _)| is_used(name).then(OnceLock::new)).collect();
-        let mixed_id = columns.iter().position(|(_, source)| {
-            matches!(source, ColumnSource::FieldOrId | ColumnSource::FieldOrIntegerId)
+        let is_named = |name: &str| spellings(names, name).next().is_some();
+        let is_used = |(name, source): &(String, _)| {
+            is_named(name) || names.contains("*") && *source == ColumnSource::Field
+        };
+        let fields = columns.iter().map(|column| is_used(column).then(OnceLock::new)).collect();
+        let mixed_id = columns.iter().position(|(name, source)| {
+            is_named(name)
+                && matches!(source, ColumnSource::FieldOrId | ColumnSource::FieldOrIntegerId)
         });
         Ok(Self { table, other_table, fields, mixed_id, lacks_id: AtomicBool::new(false) })
     }
@@ -52,34 +56,31 @@ impl NameClashes {
 }
 
 impl LayerTable {
-    /// Returns the warnings about names, for the table and the rows that were decoded so far.
-    pub fn warnings(&self) -> Vec<String> {
+    /// Returns why a name in the query has no single meaning, by the rows that were decoded so far.
+    pub fn ambiguity(&self) -> Option<String> {
         let NameClashes { table, other_table, fields, .. } = &self.clashes;
-        let (_, whole) = self.rows.built_in_names();
-        let of_fields = fields.iter().enumerate().filter_map(|(position, field)| {
-            let (field, column) = (field.as_ref()?.get()?, &self.columns[position].0);
-            let problem = if self.is_reserved(position) {
-                format!("the built-in column `{column}` of `{table}` hides the field `{field}`")
-            } else {
-                format!("`{column}` and `{field}` are one column of `{table}`, as SQL ignores case")
+        let (id, whole) = self.rows.built_in_names();
+        let of_field = fields.iter().enumerate().find_map(|(position, field)| {
+            let (field, (column, source)) = (field.as_ref()?.get()?, &self.columns[position]);
+            let problem = match source {
+                ColumnSource::Field => format!("SQL ignores case, and `{table}` has the fields `{column}` and `{field}`"),
+                _ if self.is_reserved(position) => format!("the built-in column `{column}` of `{table}` hides the field `{field}`"),
+                _ => format!("`{column}` is the {id} of `{table}`, which `_{id}` always is, and also a field of some rows"),
             };
             Some(format!("{problem}; write _{whole} ->> '{field}' to read exactly that field"))
         });
-        let of_table = other_table.iter().map(|other| {
-            format!("the table name `{other}` means `{table}` in this query, as SQL ignores case")
-        });
-        of_fields.chain(of_table).collect()
+        of_field.or(other_table.as_ref().map(|other| {
+            format!("SQL ignores case, so one query cannot use both `{table}` and `{other}`")
+        }))
     }
 
-    /// Returns a warning for a query that has read this column, if it shows the id of some of the
-    /// rows that were decoded so far, and a field of others.
-    pub fn column_warning(&self, column: usize) -> Option<String> {
+    /// Like [`LayerTable::ambiguity`], for a column that the query has read.
+    pub fn column_ambiguity(&self, column: usize) -> Option<String> {
         let NameClashes { table, mixed_id, lacks_id, .. } = &self.clashes;
         (*mixed_id == Some(column) && lacks_id.load(Ordering::Relaxed)).then(|| {
             let (column, _) = &self.columns[column];
             format!(
-                "some documents of `{table}` have no field `{column}`, so that column shows their \
-                 id; write _doc ->> '{column}' for the field, or _id for the id"
+                "only some documents of `{table}` have a field `{column}`; write _doc ->> '{column}' for the field, or _id for the id"
             )
         })
     }
@@ -100,7 +101,10 @@ impl LayerTable {
         names: &BTreeSet<String>,
         read: ReadRange<'_>,
     ) -> Result<(), SqlError> {
-        for field in list.names().iter().filter(|field| names.contains(*field)) {
+        // A name in another case than any field's could mean each of them.
+        let is_meant =
+            |field: &&String| spellings(names, field).any(|it| it == *field || list.accepts(it));
+        for field in self.renamed.keys().filter(is_meant) {
             let Some(&position) = self.positions.get(&field.to_ascii_lowercase()) else { continue };
             let is_clash = if self.is_reserved(position) {
                 !self.check_first_row(field, read)?

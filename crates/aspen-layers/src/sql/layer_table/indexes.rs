@@ -7,6 +7,7 @@ use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 use super::super::entry_ranges::{entry_ranges, ordered_value};
 use super::super::index_ranges::{ValueRange, key_ranges, sql_value};
 use super::{ColumnSource, LayerTable, ReadRange, RowSource};
+use crate::tuple::Element;
 
 impl LayerTable {
     /// Returns the name and the leading columns of each index that the query can use.
@@ -37,23 +38,31 @@ impl LayerTable {
     /// each within one of their `values`, or `None` if the index cannot find them.
     pub fn index_ranges(&self, index: usize, values: &[Vec<ValueRange>]) -> Option<Vec<KeyRange>> {
         let stored = self.indexes.get(index)?;
-        if let RowSource::Entries(keys, _) = &self.rows {
-            return entry_ranges(keys, values.first()?);
+        if let RowSource::Entries(keys, example) = &self.rows {
+            // A value that is no key may be meant for a field `key` of later rows.
+            let is_foreign = |(low, high): &ValueRange| match (low, example) {
+                (Included(SqlValue::Text(_)), Some(Element::Integer(_))) => low == high,
+                _ => false,
+            };
+            return entry_ranges(keys, values.first().filter(|all| !all.iter().any(is_foreign))?);
         }
         let (mut values, null) =
             (values.to_vec(), (Included(SqlValue::Null), Included(SqlValue::Null)));
         for (place, ranges) in values.iter_mut().enumerate() {
-            if self.may_show_id(index, place) && !ranges.contains(&null) {
+            if self.may_fill_null(index, place) && !ranges.contains(&null) {
                 ranges.push(null.clone());
             }
         }
         key_ranges(stored, &values)
     }
 
-    /// Returns whether a column of an index shows the id of a row whose entry has null there.
-    fn may_show_id(&self, index: usize, place: usize) -> bool {
+    /// Returns whether a column of an index shows an id or a default where its entry has null.
+    fn may_fill_null(&self, index: usize, place: usize) -> bool {
         let column = self.indexes.get(index).and_then(|index| index.columns.get(place));
-        column.is_some_and(|column| self.columns[*column].1.is_field_or_number())
+        column.is_some_and(|column| {
+            self.columns[*column].1.is_field_or_number()
+                || self.fallbacks.iter().any(|it| it.0 == *column)
+        })
     }
 
     /// Returns the key of the row that an entry of an index refers to, unless it is malformed.
@@ -77,9 +86,17 @@ impl LayerTable {
                 return Some((entry.key.clone(), ordered_value(keys.decode(&entry.key).ok()?)?));
             }
         };
-        let (key, values) = documents.decode_entry(self.indexes.get(index)?, entry)?;
-        let value = sql_value(values.into_iter().nth(place)?)?;
-        (value != SqlValue::Null || !self.may_show_id(index, place)).then_some((key, value))
+        let stored = self.indexes.get(index)?;
+        let (key, values) = documents.decode_entry(stored, entry)?;
+        let mut value = SqlValue::Null;
+        // After a column of a kind whose value is not told, the entries may be in another order.
+        for (at, indexed) in values.into_iter().enumerate().take(place + 1) {
+            let kind = stored.kinds.get(at).copied().flatten();
+            if at == place || kind.is_some() {
+                value = sql_value(indexed, kind)?;
+            }
+        }
+        (value != SqlValue::Null || !self.may_fill_null(index, place)).then_some((key, value))
     }
 
     /// Returns about how many rows there are, or 0 if that is unknown.

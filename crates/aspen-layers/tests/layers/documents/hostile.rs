@@ -62,7 +62,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_metadata_is_an_error(stored in bytes(), json in any::<bool>(), format in 0..3_u8) {
+    fn hostile_metadata_is_an_error(stored in bytes(), json in any::<bool>(), format in 0..4_u8) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let (_, database) = store();
@@ -76,7 +76,7 @@ proptest! {
             tx.set(key, StoredValue::new(stored).unwrap()).unwrap();
             tx.commit().await.unwrap();
             let opened = Collection::open(&database, &Subspace::new("c/")).await;
-            if json && format == 1 {
+            if json && matches!(format, 1 | 2) {
                 // Only the schema is invalid, which fails writes alone.
                 let (documents, tx) = (opened.unwrap(), database.begin());
                 let written = documents.insert(&tx, &id("a"), &json!({})).await;

@@ -33,15 +33,17 @@ fn document() -> impl Strategy<Value = Value> {
         2 => prop_oneof![Just(""), Just("a"), Just("ab"), Just("b")].prop_map(Value::from),
         1 => any::<bool>().prop_map(Value::from),
         1 => Just(Value::Null),
-        1 => prop_oneof![Just(json!([])), Just(json!({"x": 1}))],
     ];
+    let no_array = prop_oneof![8 => scalar.clone(), 1 => Just(json!({"x": 1}))];
+    let any = prop_oneof![8 => no_array.clone(), 1 => Just(json!([]))];
     let fields = (
         proptest::option::of(scalar.clone()),
-        proptest::option::of(scalar.clone()),
-        proptest::option::of(vec(scalar, 0..3)),
+        proptest::option::of(no_array),
+        proptest::option::of(vec(any, 0..3)),
+        prop_oneof![scalar.clone(), vec(scalar, 0..3).prop_map(Value::from)],
     );
-    fields.prop_map(|(a, b, list)| {
-        let mut document = json!({"o": {}});
+    fields.prop_map(|(a, b, list, either)| {
+        let mut document = json!({"o": {}, "either": either});
         for (name, value) in [("a", a), ("l", list.map(Value::from))] {
             if let Some(value) = value {
                 document[name] = value;
@@ -65,7 +67,7 @@ enum TestFilter {
 }
 
 fn test_filter() -> impl Strategy<Value = TestFilter> {
-    let path = || prop_oneof![Just("a"), Just("o.b"), Just("l[*]"), Just("o.missing")];
+    let path = || proptest::sample::select(&["a", "o.b", "l[*]", "o.missing", "either"]);
     let sign = prop_oneof![Just("="), Just("<"), Just("<="), Just(">"), Just(">=")];
     let value = prop_oneof![
         (0..4_i64).prop_map(Value::from),
@@ -109,7 +111,9 @@ impl TestFilter {
                 _ => test(&Value::Null),
             },
             "o.b" => test(&document["o"]["b"]),
-            path => test(&document[path]),
+            path => {
+                document[path].as_array().map_or(test(&document[path]), |it| it.iter().any(test))
+            }
         };
         match self {
             Self::Test(path, sign, value) => any(path, &|found| {
@@ -407,7 +411,7 @@ fn a_list_compares_arrays_and_objects_by_their_contents() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(async {
         let database = Database::new(std::sync::Arc::new(aspen_core::MemoryStore::new()));
-        let options = CollectionOptions::default().index(DocumentIndex::new("by_a").field("a"));
+        let options = CollectionOptions::default().index(DocumentIndex::new("by_b").field("b[*]"));
         let documents = collection(&database, options).await;
         let values =
             [json!({"x": 1, "y": 2}), json!({"x": 2}), json!([1, 1]), json!([1]), json!(7)];

@@ -67,7 +67,9 @@ async fn tickets(count: usize) -> (Arc<CountingStore>, Collection) {
     for batch in all.chunks(500) {
         database.run(async |tx| tickets.insert_many(&tx, batch).await).await.unwrap();
     }
-    (store, tickets.filling_id_field())
+    let id = json!({"name": "id", "shape": 1, "fallback": {"missing": "id"}});
+    let model = json!({"name": "Ticket", "shapes": [{"members": [id]}]});
+    (store, tickets.with_model(Arc::new(serde_json::from_value(model).unwrap())))
 }
 
 async fn find(tickets: &Collection, query: Query) -> Vec<String> {

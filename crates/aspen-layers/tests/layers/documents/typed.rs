@@ -61,6 +61,7 @@ struct Product {
     #[document(index)]
     r#type: u8,
     unit_price: u32,
+    maker: serde_json::Value,
     #[document(unique)]
     #[serde(rename = "bar code")]
     code: String,

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 use aspen_layers::Namespace;
 use aspen_layers::sql::LayerTable;
-use aspen_sql::{NamedTable, ReadSnapshot};
+use aspen_sql::{Collation, NamedTable, ReadSnapshot};
 
 pub(crate) fn open(
     namespace: &Namespace,
@@ -54,12 +54,16 @@ impl NamedTable for NamedLayerTable {
         self.0.is_sampled()
     }
 
-    fn warnings(&self) -> Vec<String> {
-        self.0.warnings()
+    fn ambiguity(&self) -> Option<String> {
+        self.0.ambiguity()
     }
 
-    fn column_warning(&self, column: usize) -> Option<String> {
-        self.0.column_warning(column)
+    fn column_ambiguity(&self, column: usize) -> Option<String> {
+        self.0.column_ambiguity(column)
+    }
+
+    fn collation(&self, column: usize) -> Option<Collation> {
+        self.0.collation(column)
     }
 
     fn indexes(&self) -> Vec<(String, Vec<usize>)> {

@@ -46,7 +46,7 @@ impl Conditions {
                 values.push(run::value(argument));
             }
             values.retain(|value| *value != SqlValue::Null || term.operator == TermOperator::Is);
-            all.push(values);
+            all.push(values.into_iter().map(|value| table.sort_key(term.column, value)).collect());
         }
         let indexed =
             |it: &SearchTerm| SearchTerm { column: table.indexed_column(it.column), ..*it };

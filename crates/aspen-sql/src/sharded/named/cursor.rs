@@ -21,7 +21,7 @@ use super::ordered_search::OrderedSearch;
 use super::partial_search::PartialSearch;
 use super::plan::{SearchTerm, TermOperator};
 use super::sorted_rows::SortedRows;
-use crate::run::value_ref;
+use crate::run::{self, value_ref};
 use crate::vtab::{SearchArguments, TableCursor};
 
 pub(super) struct NamedCursor {
@@ -165,7 +165,9 @@ impl NamedSearch {
                 return Ok(Self::all(table));
             }
         };
-        Ok(Self::Indexed(index.clone(), JoinHash::of(looked_up.into_iter()), 0))
+        let key = |(column, value): (&usize, _)| table.sort_key(*column, run::value(value));
+        let keys = Vec::from_iter(columns.iter().zip(looked_up).map(key));
+        Ok(Self::Indexed(index.clone(), JoinHash::of(keys.iter().map(value_ref)), 0))
     }
 
     pub(super) fn next(&mut self, table: &OpenTable) -> rusqlite::Result<Option<KeyValue>> {
@@ -205,7 +207,7 @@ fn build_index(table: &OpenTable, columns: &[usize]) -> rusqlite::Result<JoinInd
     let mut all = NamedSearch::all(table);
     JoinIndex::build(|| {
         let Some(entry) = all.next(table)? else { return Ok(None) };
-        let row = table.decode(&entry)?;
+        let row = table.decode_keys(&entry)?;
         Ok(Some((JoinHash::of(columns.iter().map(|column| cell(&row, *column))), entry)))
     })
 }

@@ -18,7 +18,7 @@ use super::conditions::Conditions;
 use super::keyed_rows::KeyedRows;
 use super::open_table::OpenTable;
 use super::plan::narrowed;
-use super::{ValueRange, read, warnings};
+use super::{ValueRange, ambiguities, read};
 use crate::run::value_ref;
 
 /// The limits of one search. Beyond them a scan takes over, so a condition that matches most rows
@@ -184,7 +184,7 @@ impl IndexRace {
 }
 
 /// Reads some of the rows that a search skips because a value has another type than its operand, so
-/// that the query warns about them as it would after a scan.
+/// that the query fails as it would after a scan.
 pub(super) fn sample_other_types(
     table: &OpenTable,
     index: usize,
@@ -195,7 +195,7 @@ pub(super) fn sample_other_types(
     let others = wanted.iter().enumerate().flat_map(|(place, ranges)| {
         // A list may have operands of several types.
         let mut others = Vec::new();
-        for other in ranges.iter().filter_map(warnings::mismatched_values) {
+        for other in ranges.iter().filter_map(ambiguities::mismatched_values) {
             if !others.contains(&other) {
                 others.push(other);
             }

@@ -137,15 +137,31 @@ impl OpenTable {
         }
     }
 
-    /// Returns the fields of decoded rows that still have no column.
-    pub(super) fn omitted_fields(&self) -> Vec<String> {
-        let added = self.added.lock();
-        self.unlisted.lock().iter().filter(|name| !added.contains(name)).cloned().collect()
+    /// Returns the fields of decoded rows that the query may mean, and that still have no column.
+    pub(super) fn missed_fields(&self) -> Vec<String> {
+        let mut fields = self.unlisted.lock().clone();
+        fields.retain(|name| !self.added.lock().contains(name));
+        // The name may have resolved to a column in another case, to an alias or to an outer table.
+        fields.retain(|name| {
+            self.text.has_star() || self.has_column(name) || self.text.uses_unqualified(name)
+        });
+        fields
     }
 
     /// Decodes a row for SQLite. An error ends the query.
     pub(super) fn decode(&self, entry: &KeyValue) -> rusqlite::Result<Vec<SqlValue>> {
         self.try_decode(entry).map_err(|error| self.session.fail(error.into()))
+    }
+
+    /// Decodes a row to the values by which it sorts.
+    pub(super) fn decode_keys(&self, entry: &KeyValue) -> rusqlite::Result<Vec<SqlValue>> {
+        let row = self.decode(entry)?.into_iter().enumerate();
+        Ok(row.map(|(column, value)| self.sort_key(column, value)).collect())
+    }
+
+    pub(super) fn sort_key(&self, column: usize, value: SqlValue) -> SqlValue {
+        let SqlValue::Text(text) = &value else { return value };
+        self.rows.collation(column).and_then(|(_, key)| key(text)).map_or(value, SqlValue::Text)
     }
 
     pub(super) fn try_decode(&self, entry: &KeyValue) -> Result<Vec<SqlValue>, SqlError> {

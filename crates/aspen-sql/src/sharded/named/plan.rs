@@ -1,6 +1,7 @@
 //! Chooses the conditions that a named table's cursor receives, and estimates its rows.
 
 use std::collections::BTreeSet;
+use std::ffi::c_int;
 
 use super::open_table::OpenTable;
 use super::order::{self, OrderPlan};
@@ -167,14 +168,17 @@ fn note_helpful_index(table: &OpenTable, info: &IndexInfo<'_>, terms: &[SearchTe
     }
 }
 
-/// Returns the conditions that compare byte by byte, with their places.
+/// Returns the conditions that compare as their columns do, with their places.
 fn usable(table: &OpenTable, info: &IndexInfo<'_>) -> Vec<(usize, SearchTerm)> {
     let pushdown = table.session.pushdown;
     if !pushdown.lookups || pushdown.has_row_in {
         return Vec::new();
     }
     // SQLite reports `IN` only for the first 32 constraints.
-    let constraints = info.constraints().take_while(|constraint| constraint.place < 32);
+    let collation =
+        |column: c_int| Some(table.rows.collation(usize::try_from(column - 1).ok()?)?.0);
+    let constraints =
+        info.collated_constraints(collation).take_while(|constraint| constraint.place < 32);
     let terms = constraints.filter_map(|constraint| {
         let column = usize::try_from(constraint.column - 1).ok()?;
         let operator = match constraint.operator {

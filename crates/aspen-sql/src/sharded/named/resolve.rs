@@ -1,8 +1,9 @@
 //! Finds the tables and columns of a query, by compiling it until no name is missing.
 //!
 //! A table without a list of fields takes its columns from its first rows. An unknown name starts a
-//! search of the table, for up to half of the timeout. `SELECT *` runs a second time if the rows
-//! that it read have more fields, and searches the whole table if its result has several pages.
+//! search of the table, for up to half of the timeout. So does a name that a subquery would
+//! otherwise take from an outer table. A query runs a second time if the rows that it read have
+//! fields that it may mean. `SELECT *` searches the whole table if its result has several pages.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use super::super::session::QuerySession;
 use super::super::text::QueryText;
 use super::index_search::IndexUsage;
 use super::open_table::OpenTable;
-use super::{OpenNamed, read, table, warnings};
+use super::{OpenNamed, ambiguities, read, table};
 use crate::errors::store_error;
 use crate::run::{CompileError, compile};
 use crate::views::Views;
@@ -90,6 +91,32 @@ impl<'a> NamedTables<'a> {
             let count = self.list.len();
             InvalidRequest::check_limit("SQL_NAMED_TABLES_MAX", SQL_NAMED_TABLES_MAX, count)?;
         }
+        self.list.iter().filter(|it| it.rows.is_sampled()).try_for_each(|it| self.claim_names(it))
+    }
+
+    /// Gives a table in a subquery the fields that SQLite has found in an outer table instead.
+    fn claim_names(&self, table: &Arc<OpenTable>) -> Result<(), SqlError> {
+        for names in self.text.subqueries_of(&table.name) {
+            let is_inside = |other: &&Arc<OpenTable>| {
+                names.iter().any(|it| it.eq_ignore_ascii_case(&other.name))
+            };
+            let (inner, outer): (Vec<_>, Vec<_>) = self.list.iter().partition(is_inside);
+            let has =
+                |tables: &[&Arc<OpenTable>], name| tables.iter().any(|it| it.has_column(name));
+            for name in names.iter().filter(|name| !has(&inner, name) && has(&outer, name)) {
+                let found = table.survey(|it| it.eq_ignore_ascii_case(name), self.reserve);
+                let is_settled = match found.map_err(store_error)? {
+                    Some(field) => self.try_columns(&[(table, field)], |error| error.is_none())?,
+                    None => self.session.stop.remaining() > self.reserve,
+                };
+                is_settled.ok_or_else(|| {
+                    SqlError::InvalidSql(format!(
+                        "`{name}` may be a field of `{}`; write its table's name before it",
+                        table.name
+                    ))
+                })?;
+            }
+        }
         Ok(())
     }
 
@@ -105,17 +132,18 @@ impl<'a> NamedTables<'a> {
         Ok((connection, views))
     }
 
-    /// Adds the fields of the rows that were read, or of `all_rows`, as columns for `SELECT *`.
-    /// Returns whether the query must run again.
+    /// Adds the fields of the rows that were read, or of `all_rows`, as columns if the query may
+    /// mean them. Returns whether the query must run again.
     pub(in super::super) fn widen(&self, all_rows: bool) -> Result<bool, SqlError> {
         let mut columns = Vec::new();
         for table in &self.list {
-            if all_rows {
+            if all_rows && self.text.has_star() {
                 table.survey(|_| false, self.reserve).map_err(store_error)?;
             }
-            columns.extend(table.omitted_fields().into_iter().map(|name| (table, name)));
+            columns.extend(table.missed_fields().into_iter().map(|name| (table, name)));
         }
-        let is_wider = self.try_columns(&columns, |error| error.is_none())?;
+        let is_wider =
+            !columns.is_empty() && self.try_columns(&columns, |error| error.is_none())?;
         if is_wider {
             self.list.iter().for_each(|table| *table.index_usage.lock() = IndexUsage::default());
         }
@@ -151,8 +179,8 @@ impl<'a> NamedTables<'a> {
         self.list.iter().for_each(|table| table.log_if_slow(returned));
     }
 
-    pub(in super::super) fn warnings(&self) -> Vec<String> {
-        warnings::collect(&self.list, &self.text)
+    pub(in super::super) fn refuse_ambiguity(&self) -> Result<(), SqlError> {
+        ambiguities::find(&self.list, &self.text).map_or(Ok(()), |it| Err(SqlError::InvalidSql(it)))
     }
 
     fn compile(&self, query: &str) -> Result<Result<Vec<String>, CompileError>, SqlError> {

@@ -29,7 +29,7 @@ impl SortedRows {
         ))?;
         let insert = format!("INSERT INTO t VALUES (?{})", ", ?".repeat(order.len()));
         while let Some(entry) = rows.next(table)? {
-            let row = table.decode(&entry)?;
+            let row = table.decode_keys(&entry)?;
             if is_wanted(&entry, &row) {
                 let entry = codec::encode(&entry).map_err(module_error)?;
                 let mut insert = connection.prepare_cached(&insert)?;

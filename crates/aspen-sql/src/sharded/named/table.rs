@@ -1,5 +1,6 @@
 //! Declares named tables to SQLite.
 
+use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::sync::Arc;
 
@@ -21,6 +22,11 @@ pub(super) fn register(
     // A table may be wider than a result.
     let columns_max = connection.set_limit(Limit::SQLITE_LIMIT_COLUMN, i32::MAX)?;
     let length_max = connection.set_limit(Limit::SQLITE_LIMIT_SQL_LENGTH, i32::MAX)?;
+    let collations = (0..table.columns().len()).filter_map(|column| table.rows.collation(column));
+    for (name, key) in BTreeMap::from_iter(collations) {
+        let key = move |text: &str| key(text).unwrap_or_else(|| text.to_owned());
+        connection.create_collation(name, move |one, other| key(one).cmp(&key(other)))?;
+    }
     let name = CString::new(table.name.as_str())?;
     vtab::register(connection, &name, Arc::new(NamedVTab(table.clone())))?;
     connection.prepare(&format!("SELECT 1 FROM {}", quote(&table.name)))?;
@@ -39,9 +45,11 @@ struct NamedVTab(Arc<OpenTable>);
 
 impl VirtualTable for NamedVTab {
     fn definition(&self) -> rusqlite::Result<CString> {
-        let columns = self.0.columns().into_iter();
-        let columns: String =
-            columns.map(|(name, declared)| format!(", {} {declared}", quote(&name))).collect();
+        let column = |(at, (name, declared)): (usize, (String, &str))| {
+            let collation = self.0.rows.collation(at).map_or("BINARY", |(name, _)| name);
+            format!(", {} {declared} COLLATE {collation}", quote(&name))
+        };
+        let columns: String = self.0.columns().into_iter().enumerate().map(column).collect();
         let definition =
             format!("CREATE TABLE x (\"\" BLOB HIDDEN PRIMARY KEY{columns}) WITHOUT ROWID");
         Ok(CString::new(definition)?)

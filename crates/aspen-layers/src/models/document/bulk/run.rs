@@ -186,8 +186,11 @@ impl BulkRun {
         }
         self.attempt.lock().iter_mut().for_each(|attempt| attempt.changed = writes.len());
         self.change.documents.write(tx, writes).await?;
-        if let Some(key) = self.key()? {
+        if let Some(key) = self.key("change")? {
             tx.set(key, Value::new(tuple::pack(&(VERSION, last, end))?)?)?;
+        }
+        if let Some(key) = self.key("filter")? {
+            tx.set(key, self.filter_hash()?)?;
         }
         Ok(())
     }
@@ -223,18 +226,29 @@ impl BulkRun {
         BulkError { cause, document, progress: self.progress() }
     }
 
-    fn key(&self) -> Result<Option<Key>, DocumentError> {
+    fn filter_hash(&self) -> Result<Value, DocumentError> {
+        let hash = seahash::hash(self.change.filter.to_string().as_bytes());
+        Ok(Value::new(tuple::pack(&(hash,))?)?)
+    }
+
+    fn key(&self, kind: &str) -> Result<Option<Key>, DocumentError> {
         let Some(name) = &self.change.name else { return Ok(None) };
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
             let detail = format!("the name of a change must have 1 to {NAME_BYTES_MAX} bytes");
             return Err(InvalidRequest::new(detail).into());
         }
-        Ok(Some(named_header_key(self.change.documents.subspace(), "change", name)?))
+        Ok(Some(named_header_key(self.change.documents.subspace(), kind, name)?))
     }
 
     async fn stored(&self, tx: &Transaction) -> Result<Option<Checkpoint>, DocumentError> {
-        let Some(key) = self.key()? else { return Ok(None) };
-        let Some(stored) = tx.get(&key).await? else { return Ok(None) };
+        let keys = Vec::from_iter(self.key("change")?.into_iter().chain(self.key("filter")?));
+        let Some(name) = &self.change.name else { return Ok(None) };
+        let [Some(stored), filter] = &tx.get_many(&keys).await?[..] else { return Ok(None) };
+        if filter.as_ref().is_some_and(|filter| self.filter_hash().as_ref() != Ok(filter)) {
+            return Err(InvalidRequest::new(format!(
+                "the change {name:?} was begun with another filter, and would skip the documents that it has passed; give this one another name"
+            )).into());
+        }
         match tuple::unpack(stored.as_bytes()) {
             Ok((VERSION, last, end)) => Ok(Some(Checkpoint { last, end })),
             _ => Err(DocumentError::corrupt("the progress of a change", "its format is unknown")),

@@ -1,4 +1,4 @@
-//! Warnings about results that are valid in SQLite, but probably not what the author meant.
+//! Finds why a result that is valid in SQLite would be wrong, so that the query fails instead.
 //!
 //! The check for mixed types covers a column that is compared directly with a literal, a parameter,
 //! another column or simple arithmetic, also after one renaming with `AS`. Of a list or range, it
@@ -10,15 +10,15 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use aspen_core::SqlValue;
+
 use super::super::text::{
-    NUMBER, NUMERIC_TEXT, QueryText, SimpleComparison, SqlToken, TEXT, type_flags,
+    ISO_TIME, NUMBER, NUMERIC_TEXT, QueryText, SQLITE_TIME, SimpleComparison, SqlToken, TEXT,
+    is_one_of, type_flags,
 };
 use super::ValueRange;
 use super::open_table::OpenTable;
 use crate::run::value_ref;
-
-/// The most warnings in a reply.
-const SQL_WARNINGS_MAX: usize = 16;
 
 /// A column that the query compares with something.
 struct ComparedColumn<'a> {
@@ -32,31 +32,34 @@ struct ComparedColumn<'a> {
     has_text_affinity: bool,
 }
 
-pub(super) fn collect(tables: &[Arc<OpenTable>], text: &QueryText) -> Vec<String> {
+pub(super) fn find(tables: &[Arc<OpenTable>], text: &QueryText) -> Option<String> {
     // A table's own column takes precedence over an alias.
     let comparisons =
         text.comparisons_of_sources(|alias| !tables.iter().any(|table| table.has_column(alias)));
-    let (mut warnings, mut columns) = (BTreeSet::new(), Vec::new());
+    let mut columns = Vec::new();
     for table in tables {
-        warnings.extend(table.rows.warnings());
         let is_read = |column: &usize| table.types[*column].load(Ordering::Relaxed) != 0;
-        let read = (0..table.types.len()).filter(is_read);
-        warnings.extend(read.filter_map(|column| table.rows.column_warning(column)));
-        warnings.extend(omitted_field(table, text));
+        let mut read = (0..table.types.len()).filter(is_read);
+        let of_column = || read.find_map(|column| table.rows.column_ambiguity(column));
+        if let Some(found) =
+            table.rows.ambiguity().or_else(of_column).or_else(|| omitted_field(table))
+        {
+            return Some(found);
+        }
         columns.extend(compared_columns(table, text, &comparisons));
+    }
+    // Such a query knows that a column has several types.
+    if text.names.iter().any(|name| is_one_of(name, &["typeof", "json_type"])) {
+        return None;
     }
     let names =
         tables.iter().map(|table| table.name.as_str()).chain(["kv", "kv_raw", "kv_history"]);
     let aliases: BTreeSet<_> = names.flat_map(|name| text.aliases(name)).collect();
-    warnings.extend(comparisons.iter().filter_map(|pair| mixed_types(pair, &columns, &aliases)));
-    warnings.into_iter().take(SQL_WARNINGS_MAX).collect()
+    comparisons.iter().find_map(|pair| mixed_types(pair, &columns, &aliases))
 }
 
-fn omitted_field(table: &OpenTable, text: &QueryText) -> Option<String> {
-    // The name may have resolved to a column in another case, to an alias or to an outer table.
-    let is_missed =
-        |field: &String| text.has_star() || table.has_column(field) || text.uses_unqualified(field);
-    let field = table.omitted_fields().into_iter().find(is_missed)?;
+fn omitted_field(table: &OpenTable) -> Option<String> {
+    let field = table.missed_fields().into_iter().next()?;
     Some(format!(
         "some rows of `{}` have fields that are not columns in this query, such as `{field}`; \
          read them from _doc or _value with ->>",
@@ -69,21 +72,22 @@ fn compared_columns<'a>(
     text: &'a QueryText,
     comparisons: &[SimpleComparison],
 ) -> Vec<ComparedColumn<'a>> {
-    let columns = table.columns().into_iter().zip(&table.types);
+    let columns = table.columns().into_iter().zip(&table.types).enumerate();
     columns
-        .filter(|((name, _), _)| comparisons.iter().any(|pair| pair.left.is(&[name.as_str()])))
-        .map(|((name, declared), types)| ComparedColumn {
+        .filter(|(_, ((name, _), _))| comparisons.iter().any(|it| it.left.is(&[name.as_str()])))
+        .map(|(at, ((name, declared), types))| ComparedColumn {
             table: &table.name,
             aliases: text.aliases(&table.name),
             is_passed_on: text.shares_names && !text.defines(&name),
             name,
-            types: types.load(Ordering::Relaxed),
+            types: types.load(Ordering::Relaxed)
+                & table.rows.collation(at).map_or(!0, |_| !ISO_TIME),
             has_text_affinity: declared.starts_with("TEXT"),
         })
         .collect()
 }
 
-/// Returns the values that [`mixed_types`] warns about in a column that is searched for a range.
+/// Returns the values that [`mixed_types`] refuses in a column that is searched for a range.
 pub(super) fn mismatched_values((low, high): &ValueRange) -> Option<ValueRange> {
     let operand = [low, high].into_iter().find_map(|bound| match bound {
         Included(value) | Excluded(value) => Some(value),
@@ -91,6 +95,12 @@ pub(super) fn mismatched_values((low, high): &ValueRange) -> Option<ValueRange> 
     })?;
     let (types, is_ordering) = (type_flags(value_ref(operand)), low != high);
     match types {
+        _ if let SqlValue::Text(time) = operand
+            && types & SQLITE_TIME != 0 =>
+        {
+            let (day, _) = time.split_once(' ')?;
+            Some((Included(format!("{day}T").into()), Excluded(format!("{day}U").into())))
+        }
         NUMBER if is_ordering => Some((Included("".into()), Unbounded)),
         // Signs sort just before the digits, and a colon follows them.
         NUMBER => Some((Included("+".into()), Excluded(":".into()))),
@@ -103,7 +113,7 @@ fn text_types(is_ordering: bool) -> u8 {
     if is_ordering { TEXT } else { NUMERIC_TEXT }
 }
 
-/// Warns if the left operand is text and the right one is a number.
+/// Refuses text on the left and a number on the right, and two times of different formats.
 fn mixed_types(
     pair: &SimpleComparison,
     columns: &[ComparedColumn<'_>],
@@ -118,6 +128,13 @@ fn mixed_types(
         SqlToken::Literal(found) | SqlToken::Parameter(found) => found & types != 0,
         SqlToken::Name(..) | SqlToken::Symbol(_) => false,
     };
+    if let Some(ComparedColumn { table, name, .. }) = column(&pair.left, ISO_TIME)
+        && (is_constant(&pair.right, SQLITE_TIME) || column(&pair.right, SQLITE_TIME).is_some())
+    {
+        return Some(format!(
+            "column `{name}` of `{table}` holds times as text, but the query compares it with a time in SQLite's format; declare the field's kind, or write datetime(\"{name}\")"
+        ));
+    }
     let text_types = text_types(pair.is_ordering);
     let numbers = column(&pair.right, NUMBER);
     if is_constant(&pair.left, text_types) {

@@ -1,0 +1,52 @@
+//! What a collection has been told about its fields. SQL reads it without the `documents` feature.
+
+use std::collections::BTreeMap;
+
+use aspen_core::Key;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::document_layout::header_key;
+use crate::FieldKind;
+use crate::subspace::Subspace;
+use crate::tuple::PackError;
+
+/// It is stored apart from the metadata, so that clients of 0.1 can still open the collection.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Declared {
+    /// The kind at each path, which has `[*]` after every list that it passes.
+    pub(crate) kinds: BTreeMap<String, FieldKind>,
+    /// How SQL fills in top-level fields, by their names.
+    pub(crate) fallbacks: BTreeMap<String, Fallback>,
+    /// The indexes of 0.1 that hold a document with an array on a path without `[*]`.
+    pub(crate) spoiled: Vec<String>,
+}
+
+impl Declared {
+    pub(crate) fn key(subspace: &Subspace) -> Result<Key, PackError> {
+        header_key(subspace, "kinds")
+    }
+}
+
+/// How a model reads an object that lacks one of its fields.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Fallback {
+    /// Other names that it tries first.
+    pub(crate) aliases: Vec<String>,
+    pub(crate) missing: Missing,
+}
+
+/// The value of a field that an object has under none of its names.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Missing {
+    #[default]
+    Null,
+    Value(Value),
+    /// The document's id, which also replaces a null.
+    Id,
+    /// A default that cannot be known, such as the current time.
+    Unknown,
+}

@@ -1,0 +1,152 @@
+//! An application's description of its documents: the names, types and defaults of their fields.
+
+mod describe;
+mod kinds_of_types;
+mod names;
+mod probe;
+
+use std::fmt;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::field::{FieldPath, PathSegment};
+use crate::FieldKind;
+use crate::models::declared::Fallback;
+
+/// The most fields whose kinds one model declares.
+const MODEL_FIELDS_MAX: usize = 10_000;
+
+/// The fields of a type's documents. A collection with a model refuses other names, and its queries
+/// see the values that the type would have after reading a document.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Model {
+    pub(super) name: String,
+    /// The first is that of the document. They refer to each other by position, so a type may
+    /// contain itself.
+    shapes: Vec<Shape>,
+    /// Whether it also reads values of other types, such as `"7"` for a number.
+    #[serde(default)]
+    pub(super) coerces: bool,
+    /// A document that a Rust type can read.
+    #[serde(skip)]
+    sample: Option<Value>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Shape {
+    #[serde(rename = "type")]
+    pub(super) holds: ValueType,
+    /// All of its values, if it is an enum.
+    pub(super) choices: Vec<Value>,
+    pub(super) members: Vec<Member>,
+    /// The shape of a list's items, or of an object's other fields.
+    pub(super) rest: Option<usize>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Member {
+    pub(super) name: String,
+    /// Its name in the program, which queries and patches may use.
+    attribute: Option<String>,
+    pub(super) fallback: Fallback,
+    pub(super) shape: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum ValueType {
+    #[default]
+    Any,
+    /// Stored in a form of the application's own, whose order says nothing.
+    Opaque,
+    Text,
+    Number,
+    Bool,
+    Object,
+    #[serde(untagged)]
+    Kind(FieldKind),
+}
+
+impl fmt::Display for ValueType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Any => "values of any type",
+            Self::Opaque => "values in a form of its own",
+            Self::Text => "text",
+            Self::Number => "numbers",
+            Self::Bool => "booleans",
+            Self::Object => "objects",
+            Self::Kind(kind) => return write!(f, "values of kind {kind}"),
+        })
+    }
+}
+
+impl ValueType {
+    pub(super) const LIST: Self = Self::Kind(FieldKind::List);
+
+    pub(super) fn kind(self) -> Option<FieldKind> {
+        if let Self::Kind(kind) = self { Some(kind) } else { None }
+    }
+}
+
+impl Shape {
+    /// Finds a field by its stored name, or else by its name in the program.
+    fn member(&self, name: &str) -> Option<&Member> {
+        let by_attribute = || self.members.iter().find(|it| it.attribute.as_deref() == Some(name));
+        self.members.iter().find(|member| member.name == name).or_else(by_attribute)
+    }
+
+    /// Like [`Shape::member`], also by a former name.
+    pub(super) fn member_or_alias(&self, name: &str) -> Option<&Member> {
+        let has_alias = |member: &&Member| member.fallback.aliases.iter().any(|it| it == name);
+        self.member(name).or_else(|| self.members.iter().find(has_alias))
+    }
+
+    /// Returns whether its values may have fields that are not among its members.
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.holds, ValueType::Any | ValueType::Opaque)
+            || self.holds == ValueType::Object && self.rest.is_some()
+    }
+}
+
+impl Model {
+    /// Returns a shape. One that is not described allows everything.
+    pub(super) fn shape(&self, at: Option<usize>) -> &Shape {
+        static ANY: Shape =
+            Shape { holds: ValueType::Any, choices: Vec::new(), members: Vec::new(), rest: None };
+        at.and_then(|at| self.shapes.get(at)).unwrap_or(&ANY)
+    }
+
+    pub(super) fn top_level(&self) -> &[Member] {
+        &self.shape(Some(0)).members
+    }
+
+    /// Lists the paths that have a kind, outermost first. It does not follow a type into itself.
+    pub(super) fn kinds(&self) -> Vec<(FieldPath, FieldKind)> {
+        let (mut pending, mut next) = (vec![(Vec::new(), vec![0])], 0);
+        let mut kinds = Vec::new();
+        while let Some((path, trail)) =
+            pending.get(next).filter(|_| next < MODEL_FIELDS_MAX).cloned()
+        {
+            next += 1;
+            let shape = self.shape(trail.last().copied());
+            kinds.extend(
+                shape.holds.kind().map(|kind| (FieldPath { segments: path.clone() }, kind)),
+            );
+            let items = shape.rest.filter(|_| shape.holds == ValueType::LIST);
+            let members =
+                shape.members.iter().map(|it| (PathSegment::Name(it.name.clone()), it.shape));
+            for (segment, inner) in members.chain(items.map(|items| (PathSegment::Each, items))) {
+                if !trail.contains(&inner) && pending.len() < MODEL_FIELDS_MAX {
+                    pending
+                        .push(([&path[..], &[segment]].concat(), [&trail[..], &[inner]].concat()));
+                }
+            }
+        }
+        kinds.retain(|(path, _)| FieldPath::new(&path.to_string()).is_ok_and(|it| it == *path));
+        kinds
+    }
+}

@@ -1,0 +1,328 @@
+//! Finds the model of a Rust type by trying how it deserializes.
+//!
+//! This sees every serde attribute, also in nested types that derive nothing of Aspen's. Defaults
+//! come from reading a sample document without the field, and writing it again.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use super::kinds_of_types::{kind_of, samples};
+use super::probe::{Probe, Request, Seen};
+use super::{Member, Model, Shape, ValueType};
+use crate::FieldKind;
+use crate::models::declared::Missing;
+
+/// Bounds the types that contain themselves without a struct or an enum in between.
+const DESCRIBED_DEPTH_MAX: usize = 32;
+
+impl Model {
+    /// Returns the model of a type.
+    pub fn of<T: Serialize + DeserializeOwned>() -> Self {
+        Self::of_struct::<T>(&[], Vec::new())
+    }
+
+    /// For the derive macro, which also knows the `names` of a struct that has `flattened` fields.
+    #[doc(hidden)]
+    pub fn of_struct<T: Serialize + DeserializeOwned>(
+        names: &'static [&'static str],
+        flattened: Vec<Self>,
+    ) -> Self {
+        let mut describer = Describer {
+            enter: |probe| drop(probe.enter(PhantomData::<T>)),
+            reread: |document| serde_json::to_value(T::deserialize(document).ok()?).ok(),
+            own_names: (!flattened.is_empty()).then_some(names),
+            candidates: samples(),
+            shapes: Vec::new(),
+            samples: Vec::new(),
+            known: BTreeMap::new(),
+            defaulted: Vec::new(),
+        };
+        describer.describe(&Path::default());
+        flattened.into_iter().for_each(|inner| describer.flatten(inner));
+        describer.finish(std::any::type_name::<T>(), names)
+    }
+}
+
+#[derive(Clone, Default)]
+struct Path {
+    steps: Vec<Value>,
+    /// The shape that each step leaves.
+    parents: Vec<usize>,
+}
+
+impl Path {
+    fn then(&self, parent: usize, step: impl Into<Value>) -> Self {
+        let mut path = self.clone();
+        path.steps.push(step.into());
+        path.parents.push(parent);
+        path
+    }
+}
+
+struct Describer {
+    enter: fn(Probe<'_, '_>),
+    reread: fn(&Value) -> Option<Value>,
+    own_names: Option<&'static [&'static str]>,
+    candidates: Vec<Value>,
+    shapes: Vec<Shape>,
+    /// A value of each shape, which may lack the fields that have none.
+    samples: Vec<Option<Value>>,
+    /// The shapes of structs and enums, by their types and names.
+    known: BTreeMap<(&'static str, &'static [&'static str]), usize>,
+    /// The fields that may have a default: their struct's path and shape, their place in it, and
+    /// whether they are optional.
+    defaulted: Vec<(Path, usize, usize, bool)>,
+}
+
+impl Describer {
+    fn probe(&self, path: &Path, value: Option<&Value>) -> Seen {
+        let mut seen = Seen::default();
+        // An application's own deserializer may panic at a sample.
+        let probe = Probe { path: &path.steps, value, seen: &mut seen };
+        drop(catch_unwind(AssertUnwindSafe(|| (self.enter)(probe))));
+        seen
+    }
+
+    fn refusal(&self, path: &Path, value: &Value) -> Option<String> {
+        self.probe(path, Some(value)).verdict.unwrap_or(Err(String::new())).err()
+    }
+
+    fn accepted(&self, path: &Path, is_wanted: impl Fn(&Value) -> bool) -> Option<Value> {
+        let mut wanted = self.candidates.iter().filter(|value| is_wanted(value));
+        wanted.find(|value| self.refusal(path, value).is_none()).cloned()
+    }
+
+    fn add(&mut self, holds: ValueType, sample: Option<Value>) -> usize {
+        self.shapes.push(Shape { holds, ..Shape::default() });
+        self.samples.push(sample);
+        self.shapes.len() - 1
+    }
+
+    /// Returns the shape at a path, and whether it is optional.
+    fn describe(&mut self, path: &Path) -> (usize, bool) {
+        let Seen { request, types, is_optional, .. } = self.probe(path, None);
+        let kind = types.iter().find_map(|name| kind_of(name));
+        let sample = kind.and_then(|kind| self.accepted(path, |value| kind.form(value).is_some()));
+        if let Some(kind) = kind.filter(|_| sample.is_some()) {
+            return (self.add(ValueType::Kind(kind), sample), is_optional);
+        }
+        let holds = match self.own_names.take().map_or(request, Request::Struct) {
+            _ if path.steps.len() > DESCRIBED_DEPTH_MAX => ValueType::Any,
+            request @ (Request::Struct(names) | Request::Enum(names)) => {
+                let key = (types.last().copied().unwrap_or_default(), names);
+                if let Some(at) = self.known.get(&key) {
+                    return (*at, is_optional);
+                }
+                let at = self.add(ValueType::Object, None);
+                self.known.insert(key, at);
+                match request {
+                    Request::Enum(_) => self.describe_enum(path, at, names),
+                    _ => self.describe_struct(path, at, names),
+                }
+                return (at, is_optional);
+            }
+            Request::List | Request::Tuple(_) => ValueType::LIST,
+            Request::Map => ValueType::Object,
+            Request::Bool => ValueType::Bool,
+            Request::Number => ValueType::Number,
+            Request::Float32 => ValueType::Kind(FieldKind::Float32),
+            Request::Text if kind.is_some() => ValueType::Opaque,
+            Request::Text => ValueType::Text,
+            Request::Any => ValueType::Any,
+        };
+        let at = self.add(holds, self.accepted(path, |_| true));
+        if holds == ValueType::LIST || holds == ValueType::Object {
+            self.describe_rest(path, at, request);
+        }
+        (at, is_optional)
+    }
+
+    fn describe_rest(&mut self, path: &Path, at: usize, request: Request) {
+        let reaches =
+            |key: &&Value| !self.probe(&path.then(at, (*key).clone()), None).types.is_empty();
+        let step = match request {
+            Request::Map => self.candidates.iter().filter(|key| !key.is_null()).find(reaches),
+            _ => Some(&Value::Null),
+        };
+        let step = step.cloned().unwrap_or_default();
+        self.shapes[at].rest = Some(self.describe(&path.then(at, step)).0);
+        if let Request::Tuple(len) = request {
+            let uniform = self.candidates.iter().map(|item| json!(vec![item; len]));
+            self.samples[at] = { uniform }.find(|tuple| self.refusal(path, tuple).is_none());
+        }
+    }
+
+    fn describe_enum(&mut self, path: &Path, at: usize, variants: &[&str]) {
+        let (plain, with_data): (Vec<_>, Vec<_>) =
+            variants.iter().partition(|name| self.refusal(path, &json!(name)).is_none());
+        self.shapes[at].holds = if with_data.is_empty() { ValueType::Text } else { ValueType::Any };
+        self.samples[at] = plain.first().map(|name: &&str| json!(name));
+        self.shapes[at].choices =
+            plain.into_iter().filter(|_| with_data.is_empty()).map(Value::from).collect();
+        for name in with_data {
+            let (shape, _) = self.describe(&path.then(at, name));
+            let sample = self.samples[shape].as_ref().map(|inner| json!({ name: inner }));
+            self.samples[at] = self.samples[at].take().or(sample);
+            self.shapes[at].members.push(Member {
+                name: name.to_owned(),
+                shape,
+                ..Member::default()
+            });
+        }
+    }
+
+    fn describe_struct(&mut self, path: &Path, at: usize, names: &[&str]) {
+        let (mut members, mut sample) = (Vec::<(Member, bool)>::new(), Map::new());
+        for name in names {
+            if members
+                .last_mut()
+                .is_some_and(|(last, _)| self.add_alias(path, last, name, &mut sample))
+            {
+                continue;
+            }
+            let (shape, is_optional) = self.describe(&path.then(at, *name));
+            let value = if is_optional { Some(Value::Null) } else { self.samples[shape].clone() };
+            sample.extend(value.map(|value| ((*name).to_owned(), value)));
+            members.push((
+                Member { name: (*name).to_owned(), shape, ..Member::default() },
+                is_optional,
+            ));
+        }
+        for (place, (member, is_optional)) in members.iter().enumerate() {
+            let mut without = sample.clone();
+            without.remove(&member.name);
+            if self.refusal(path, &without.into())
+                != Some(format!("missing field `{}`", member.name))
+            {
+                self.defaulted.push((path.clone(), at, place, *is_optional));
+            }
+        }
+        self.shapes[at].members = members.into_iter().map(|(member, _)| member).collect();
+        self.samples[at] = Some(sample.into());
+    }
+
+    /// serde lists the names of a field next to each other, and refuses two of them at once.
+    fn add_alias(
+        &self,
+        path: &Path,
+        last: &mut Member,
+        name: &str,
+        sample: &mut Map<String, Value>,
+    ) -> bool {
+        let Some(value) = sample.get(&last.name).cloned() else { return false };
+        let refusal =
+            self.refusal(path, &json!({ &last.name: value, name: value })).unwrap_or_default();
+        let Some(main) =
+            refusal.strip_prefix("duplicate field `").and_then(|it| it.strip_suffix('`'))
+        else {
+            return false;
+        };
+        let mut alias = name.to_owned();
+        if main == name {
+            sample.remove(&last.name);
+            sample.insert(alias.clone(), value);
+            std::mem::swap(&mut last.name, &mut alias);
+        }
+        last.fallback.aliases.push(alias);
+        true
+    }
+
+    /// Adds the fields of a flattened type to those of the document.
+    fn flatten(&mut self, mut inner: Model) {
+        let offset = self.shapes.len();
+        for shape in &mut inner.shapes {
+            shape.rest = shape.rest.map(|rest| rest + offset);
+            shape.members.iter_mut().for_each(|member| member.shape += offset);
+        }
+        let outer = inner.shape(Some(0)).clone();
+        self.samples.extend(inner.shapes.iter().map(|_| None));
+        self.shapes.extend(inner.shapes);
+        // A position past the last shape allows everything.
+        let others = outer.is_open().then(|| outer.rest.unwrap_or(usize::MAX / 2));
+        self.shapes[0].rest = self.shapes[0].rest.or(others);
+        self.shapes[0].members.extend(outer.members);
+        if let (Some(Value::Object(own)), Some(Value::Object(more))) =
+            (&mut self.samples[0], inner.sample)
+        {
+            own.extend(more);
+        }
+    }
+
+    fn finish(mut self, type_name: &str, names: &[&str]) -> Model {
+        for (path, at, place, is_optional) in std::mem::take(&mut self.defaulted) {
+            let unknown = if is_optional { Missing::Null } else { Missing::Unknown };
+            let missing = self.default_of(&path, at, place, is_optional).unwrap_or(unknown);
+            self.shapes[at].members[place].fallback.missing = missing;
+        }
+        // A field may be written without being read.
+        let written =
+            self.samples[0].as_ref().and_then(|sample| self.written(&Path::default(), sample));
+        let written = written.iter().filter_map(Value::as_object).flat_map(Map::keys);
+        for name in written.map(String::as_str).chain(names.iter().copied()) {
+            if self.shapes[0].member_or_alias(name).is_none() {
+                let shape = self.add(ValueType::Any, None);
+                self.shapes[0].members.push(Member {
+                    name: name.to_owned(),
+                    shape,
+                    ..Member::default()
+                });
+            }
+        }
+        let sample = self.samples.swap_remove(0);
+        Model { name: type_name.to_owned(), shapes: self.shapes, coerces: false, sample }
+    }
+
+    fn default_of(
+        &self,
+        path: &Path,
+        at: usize,
+        place: usize,
+        is_optional: bool,
+    ) -> Option<Missing> {
+        let Member { name, shape, .. } = &self.shapes[at].members[place];
+        let written = |given: Option<&Value>| {
+            let mut object = self.samples[at].as_ref()?.as_object()?.clone();
+            object.remove(name);
+            object.extend(given.map(|given| (name.clone(), given.clone())));
+            Some(self.written(path, &object.into())?.get(name).cloned())
+        };
+        let Shape { holds, choices, .. } = &self.shapes[*shape];
+        let may_vary =
+            holds.kind().is_some_and(|kind| !kind.is_numeric() && kind != FieldKind::List);
+        Some(match written(None)? {
+            Some(Value::Null) => Missing::Null,
+            Some(value) if may_vary || written(None)?.as_ref() != Some(&value) => Missing::Unknown,
+            Some(value) => Missing::Value(value),
+            None if is_optional => Missing::Null,
+            // The default is the value that `skip_serializing_if` leaves out.
+            None => {
+                let mut all = choices.iter().chain(&self.candidates);
+                Missing::Value(all.find(|value| written(Some(value)) == Some(None))?.clone())
+            }
+        })
+    }
+
+    /// Puts a value into a sample document, and returns it as the type writes it.
+    fn written(&self, path: &Path, value: &Value) -> Option<Value> {
+        let name = |step: &Value| step.as_str().map_or_else(|| step.to_string(), str::to_owned);
+        let mut document = value.clone();
+        for (step, parent) in path.steps.iter().zip(&path.parents).rev() {
+            let is_struct = self.shapes[*parent].holds == ValueType::Object;
+            let mut outer =
+                self.samples[*parent].clone().filter(|_| is_struct).unwrap_or(json!({}));
+            match step {
+                Value::Null => outer = json!([document]),
+                _ => drop(outer.as_object_mut()?.insert(name(step), document)),
+            }
+            document = outer;
+        }
+        let written = catch_unwind(|| (self.reread)(&document)).ok()??;
+        let mut steps = path.steps.iter();
+        steps.try_fold(&written, |at, step| at.get(0).or_else(|| at.get(name(step)))).cloned()
+    }
+}

@@ -1,0 +1,153 @@
+//! A query's fields as its handle sees them, and where the indexes may disagree.
+//!
+//! An index has null for a missing field unless its reading says otherwise, while a model has a
+//! default there. So the planner is told which entries to doubt, and no index depends on a model
+//! that it need not.
+
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use aspen_core::InvalidRequest;
+
+use super::codec::{Body, DocumentCodec};
+use super::model::ValueType;
+use super::opened::OpenedCollection;
+use super::place::{Arrays, Place};
+use super::resolved::{ResolvedField, ResolvedFields};
+use crate::FieldKind;
+use crate::index::{Column, IndexDefinition};
+use crate::kind::LOCAL;
+use crate::models::declared::{Fallback, Missing};
+use crate::models::field_list::FieldList;
+use crate::query::{Doubt, FieldView, Interval, QueryError, Test};
+use crate::tuple::Element;
+
+pub(super) struct DocumentView {
+    pub(super) fields: ResolvedFields,
+    pub(super) opened: Arc<OpenedCollection>,
+    /// Whether the model also reads values of other types.
+    pub(super) coerces: bool,
+    /// The top-level fields of all documents that the query reads, if they are known.
+    pub(super) listed: Option<FieldList>,
+}
+
+impl FieldView<DocumentCodec> for DocumentView {
+    fn values(
+        &self,
+        (id,): &(String,),
+        body: &Body,
+        path: &str,
+    ) -> Option<Result<Vec<Element>, QueryError>> {
+        Some(self.fields.0.get(path)?.values(path, id, body).map_err(QueryError::from))
+    }
+
+    fn doubts(&self, index: &IndexDefinition<DocumentCodec>) -> Option<Vec<Doubt>> {
+        let Some(tuples) = self.opened.tuples.get(index.name()) else { return Some(Vec::new()) };
+        if self.opened.declared.spoiled.iter().any(|name| name == index.name()) {
+            return None;
+        }
+        for (name, filtered) in &tuples.filtered.0 {
+            let Some(field) = self.fields.0.get(name) else { continue };
+            // A document that the filter has left out has no entry to doubt.
+            self.doubt_of_missing(field, &filtered.place).filter(|doubt| doubt.tests.is_empty())?;
+        }
+        let doubt = |(column, place): (&Column, &Option<Place>)| {
+            let Some((field, place)) = self.fields.0.get(&column.path).zip(place.as_ref()) else {
+                return Some(Doubt::default());
+            };
+            let mut doubt = self.doubt_of_missing(field, place)?;
+            // Nor has an element that lacks the field.
+            if column.each && !doubt.tests.is_empty() {
+                return None;
+            }
+            doubt.tests.extend(self.other_types(field));
+            Some(doubt)
+        };
+        index.columns().iter().zip(&tuples.columns).map(doubt).collect()
+    }
+
+    fn check_ordered(
+        &self,
+        (id,): &(String,),
+        path: &str,
+        value: &Element,
+    ) -> Result<(), QueryError> {
+        let Some(field) = self.fields.0.get(path) else { return Ok(()) };
+        let found = match (value, field.holds) {
+            (Element::Bytes(_), ValueType::Kind(kind)) => {
+                format!("a value that is not of kind {kind}")
+            }
+            (Element::Bytes(_), _) => "an array or an object".to_owned(),
+            (Element::String(_), ValueType::Opaque) => {
+                "a text in a form of the model's own".to_owned()
+            }
+            _ => return Ok(()),
+        };
+        let path = &field.place.path;
+        Err(InvalidRequest::new(format!(
+            "cannot order by `{path}`: document {id} has {found} there, which has no order"
+        ))
+        .into())
+    }
+}
+
+impl DocumentView {
+    /// Compares how a query and an index read a document that lacks a field. Returns `None` if no
+    /// range of entries covers the difference.
+    fn doubt_of_missing(&self, field: &ResolvedField, indexed: &Place) -> Option<Doubt> {
+        let may_occur = |name: &str| self.listed.as_ref().is_none_or(|list| !list.accepts(name));
+        let (own, of_index) =
+            (field.place.fixed_fallbacks(&may_occur), indexed.fixed_fallbacks(&may_occur));
+        let is_computed =
+            |(_, it): &(usize, Fallback)| matches!(it.missing, Missing::Id | Missing::Unknown);
+        let has_computed = field.place.fallbacks.iter().any(is_computed);
+        let nulls = |is_doubted: bool| {
+            let tests = Vec::from_iter(is_doubted.then(|| Test::In(vec![Element::Null])));
+            Some(Doubt { tests, is_total: false })
+        };
+        let takes_null = field.is_negated || field.tests.iter().any(|it| it.passes(&Element::Null));
+        match () {
+            () if own == of_index => nulls(has_computed && !indexed.path.is_each()),
+            () if of_index.is_empty() => {
+                nulls(has_computed || own.iter().any(|it| differs_from_null(field, it)))
+            }
+            // The index has more values than the query sees.
+            () if own.is_empty() && !has_computed && !takes_null => {
+                Some(Doubt { tests: Vec::new(), is_total: true })
+            }
+            () => None,
+        }
+    }
+
+    /// Returns the values that a comparison must convert or refuse, and so must not skip.
+    fn other_types(&self, field: &ResolvedField) -> Vec<Test> {
+        let within = |lower, upper| Test::Within(Interval { lower, upper });
+        let is_strict = field.is_modelled && !self.coerces;
+        let has_fixed_zone =
+            matches!(field.holds.kind(), Some(FieldKind::Timestamp | FieldKind::LocalDatetime));
+        let other_zone = field.is_zoned.filter(|_| !(is_strict && has_fixed_zone)).map(
+            |is_zoned| match is_zoned {
+                true => Test::StartsWith(LOCAL.to_owned()),
+                false => within(Unbounded, Excluded(LOCAL.into())),
+            },
+        );
+        let least = match (field.holds, field.place.kind) {
+            _ if is_strict || !field.is_modelled => None,
+            (ValueType::Number | ValueType::Bool, _) => Some(Element::from("")),
+            (_, kind) => kind.map(|_| Element::from(&b""[..])),
+        };
+        let tests =
+            other_zone.into_iter().chain(least.map(|least| within(Included(least), Unbounded)));
+        tests.filter(|_| field.is_compared()).collect()
+    }
+}
+
+/// Returns whether the query treats what a fallback gives otherwise than null.
+fn differs_from_null(field: &ResolvedField, (at, fallback): &(usize, Fallback)) -> bool {
+    let Missing::Value(default) = &fallback.missing else { return true };
+    let values = field.place.reach(at + 1, default, Arrays::Entered).values;
+    let passes = |test: &Test| values.iter().any(|value| test.passes(&field.place.form(value)));
+    field.is_ordered
+        || !fallback.aliases.is_empty()
+        || field.tests.iter().any(|test| passes(test) != test.passes(&Element::Null))
+}

@@ -1,0 +1,104 @@
+//! Corrects a plan for the entries that a [`FieldView`] doubts.
+//!
+//! There usually are none, which one request shows, and the plan stays as it is. Otherwise their
+//! records are read too, and the index no longer provides an order or proves a match.
+
+use aspen_core::KeyRange;
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+
+use super::super::candidates::Source;
+use super::super::ordering::IndexOrder;
+use super::super::plan::{IndexAccess, Plan, PlannedAccess};
+use super::super::ranges::{beginning_with, disjoint, leading, passing, with_element};
+use super::super::view::{Doubt, FieldView};
+use crate::index::{Codec, Collection, IndexDefinition, Reader};
+use crate::query::{Query, QueryError, Test};
+
+pub(super) async fn settle<C: Codec>(
+    collection: &Collection<C>,
+    view: &dyn FieldView<C>,
+    reader: &Reader,
+    plan: &mut Plan,
+) -> Result<(), QueryError> {
+    let mut widened = None;
+    for access in plan.choice.access.indexes_mut() {
+        let Some(index) = access.definition.map(|at| &collection.inner.indexes[at]) else {
+            continue;
+        };
+        let doubts = view.doubts(index).unwrap_or_default();
+        distrust_unchecked(access, index, &doubts, &plan.query);
+        let doubtful = doubtful_ranges(access, &doubts)?;
+        if !doubtful.is_empty() && has_entry(collection, reader, access, &doubtful).await? {
+            access.ranges = disjoint([&access.ranges[..], &doubtful].concat());
+            (access.order, access.has_several) = (IndexOrder::default(), index.is_multi_valued());
+            distrust(access);
+            widened = Some(access.clone());
+        }
+    }
+    if let Some(access) = widened {
+        // Its entries are no longer in the order of their keys.
+        if matches!(plan.choice.access, PlannedAccess::Intersection(_)) {
+            plan.choice.access = PlannedAccess::Index(access);
+        }
+        // The position of a cursor is now a sort key.
+        plan.hash ^= u64::from(!plan.query.order.is_empty());
+    }
+    plan.choice.sorts |= plan.choice.access.order().fields < plan.query.order.len();
+    Ok(())
+}
+
+fn distrust(access: &mut IndexAccess) {
+    (access.is_trusted, access.is_covering, access.path.is_covering) = (false, false, false);
+    access.path.ranges = access.ranges.len();
+}
+
+/// Stops relying on the columns whose doubtful entries are not in a few ranges.
+fn distrust_unchecked<C: Codec>(
+    access: &mut IndexAccess,
+    index: &IndexDefinition<C>,
+    doubts: &[Doubt],
+    query: &Query,
+) {
+    for (at, (column, doubt)) in index.columns().iter().zip(doubts).enumerate() {
+        if doubt.is_total || doubt.exists() && at > access.fixed {
+            distrust(access);
+            let place = query.order.iter().position(|order| order.path == column.path);
+            access.order.fields = access.order.fields.min(place.unwrap_or(usize::MAX));
+        }
+    }
+}
+
+fn doubtful_ranges(access: &IndexAccess, doubts: &[Doubt]) -> Result<Vec<KeyRange>, QueryError> {
+    let mut ranges = Vec::new();
+    for (at, doubt) in doubts.iter().enumerate().take(access.fixed + 1) {
+        let mut prefixes: Vec<Bytes> =
+            access.ranges.iter().map(|range| leading(&range.start, at)).collect();
+        prefixes.dedup();
+        for (prefix, test) in prefixes.iter().flat_map(|it| std::iter::repeat(it).zip(&doubt.tests))
+        {
+            match test {
+                Test::In(values) => {
+                    for value in values {
+                        ranges.push(beginning_with(&with_element(prefix, value)?));
+                    }
+                }
+                test => ranges.push(passing(prefix, [test].into_iter())?),
+            }
+        }
+    }
+    Ok(disjoint(ranges))
+}
+
+async fn has_entry<C: Codec>(
+    collection: &Collection<C>,
+    reader: &Reader,
+    access: &IndexAccess,
+    ranges: &[KeyRange],
+) -> Result<bool, QueryError> {
+    let (inner, reader) = (collection.inner.clone(), reader.clone());
+    let (ranges, order) = (ranges.to_vec(), IndexOrder::default());
+    let probe = PlannedAccess::Index(IndexAccess { ranges, order, ..access.clone() });
+    let source = Source { inner, reader, wanted: Some(1), after: None };
+    Ok(source.candidates(&probe).try_next().await?.is_some())
+}
