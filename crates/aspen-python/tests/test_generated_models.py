@@ -39,7 +39,9 @@ def generated_model(dice):
         fields[name] = kind, form
         hint = {"plain": kind, "optional": kind | None, "list": list[kind]}[form]
         default = dice.choice(VALUES[kind] + [None] * (form == "optional"))
-        specs.append((name, hint, {"default_factory": list} if form == "list" else {"default": default}))
+        specs.append(
+            (name, hint, {"default_factory": list} if form == "list" else {"default": default})
+        )
     if dice.random() < 0.5:
         made = [(name, hint, dataclasses.field(**default)) for name, hint, default in specs]
         return dataclasses.make_dataclass("Row", [("id", str), *made]), fields

@@ -79,7 +79,9 @@ async def test_indexes_take_attribute_names(either):
     assert await done(orders.count("ship_to.zip_code = 1 and order_number > 0", index="once")) == 1
     stored = Index("once", "shipTo.zipCode", unique=True, covering="allLines", only="orderNumber>0")
     await done(either.collection("o", indexes=[stored]))
-    changed = await done(either.collection("o", model=Order, indexes=[Index("once", "order_number")]))
+    changed = await done(
+        either.collection("o", model=Order, indexes=[Index("once", "order_number")])
+    )
     await done(changed.insert(order(1)))
     assert await done(changed.count("order_number = 1", index="once")) == 2
 

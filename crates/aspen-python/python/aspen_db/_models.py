@@ -93,7 +93,9 @@ def require_preserved(written: Any, read: Any, annotation: Any) -> None:
         if is_pydantic(type(read)):
             _require_fields_read(written, read)
         types = _field_types(type(read))
-        parts = [(getattr(written, it, None), getattr(read, it, None), types.get(it)) for it in names]
+        parts = [
+            (getattr(written, it, None), getattr(read, it, None), types.get(it)) for it in names
+        ]
     elif isinstance(written, abc.Mapping) and isinstance(read, abc.Mapping):
         parts = [(item, read[key], annotation) for key, item in written.items() if key in read]
     elif isinstance(written, list | tuple) and isinstance(read, list | tuple):

@@ -114,7 +114,9 @@ class Description:
             self._add_parts(shape, kinds, first, depth)
         return at
 
-    def _add_parts(self, shape: dict[str, Any], kinds: list[Any], outer: _Field, depth: int) -> None:
+    def _add_parts(
+        self, shape: dict[str, Any], kinds: list[Any], outer: _Field, depth: int
+    ) -> None:
         named: dict[str, list[_Field]] = {}
         rest = []
         for kind in kinds:
@@ -290,4 +292,6 @@ def _pydantic_fields(model: Any) -> Iterator[_Field]:
             missing = "unknown"
         fallback = {"aliases": [it for it in read if it != stored], "missing": missing}
         member = {"name": stored, "attribute": name, "fallback": fallback}
-        yield _Field(field.rebuild_annotation(), member, model, dump, bool(serialized & {name, "*"}))
+        yield _Field(
+            field.rebuild_annotation(), member, model, dump, bool(serialized & {name, "*"})
+        )

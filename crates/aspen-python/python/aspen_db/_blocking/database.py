@@ -14,7 +14,7 @@ from aspen_db._base import in_time, wrap_body
 from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.calls import acquiring, mapped, scan, wait
 from aspen_db._blocking.coordination import Election, Guard, Queue
-from aspen_db._blocking.documents import Collection, open_collection
+from aspen_db._blocking.documents import Collection
 from aspen_db._blocking.snapshot import Snapshot
 from aspen_db._blocking.streams import Feed
 from aspen_db._blocking.table import Table
@@ -328,13 +328,16 @@ class Database:
         Args:
             model: A dataclass or pydantic model to read and write in place of dicts.
             id_field: The field that holds each document's id. By default, a model's field `id`.
-            indexes: Missing ones are built before this returns; other indexes are kept.
+            indexes: Missing or changed ones are built before this returns; others are kept.
             schema: A JSON Schema. `Collection.set_schema` changes it later.
             placement: "local" keeps the collection in one shard, and is the default. "local:N"
                 spreads it over N partitions, and "global" over all shards. It cannot be changed.
         """
         codec: DocumentCodec[Any] = DocumentCodec(model, id_field)
-        return open_collection(self._handle, name, codec, indexes, schema, placement)
+        call = _native.Collection.open(
+            self._handle, name, codec.native, list(indexes), schema, placement
+        )
+        return Collection(self._handle, wait(call), codec)
 
     def collection_names(self) -> list[str]:
         """Return the names of the collections, in order."""

@@ -11,8 +11,8 @@ from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.bulk import run_bulk
 from aspen_db._blocking.calls import acquiring, mapped, must_await, scan, wait
 from aspen_db._blocking.streams import Feed
-from aspen_db._codec import DocumentCodec, decode_cursor, id_text
-from aspen_db._query import Index, Where
+from aspen_db._codec import DocumentCodec, id_text
+from aspen_db._query import Where
 from aspen_db._types import D, Document, Id, Page, Progress, several
 from aspen_db.errors import InvalidError
 
@@ -21,7 +21,7 @@ class _DocumentReads(Generic[D]):
     def __init__(self, native: _native.Collection, codec: DocumentCodec[D]) -> None:
         self._handle = native
         self._codec = codec
-        self._query = codec.translation.query
+        self._query = codec.query
 
     def get(self, id: Id) -> D | None:
         """Return the document with an id, or None."""
@@ -49,7 +49,7 @@ class _DocumentReads(Generic[D]):
         `order_by` sorts that field in descending order. With `index`, the query uses that index or
         raises InvalidError.
         """
-        cursor = self._using(index).find(self._query(where, order_by, limit, index))
+        cursor = self._using(index).find(self._query(where, order_by, limit))
         return mapped(self._codec.decode, scan(cursor))
 
     def find_one(
@@ -60,7 +60,7 @@ class _DocumentReads(Generic[D]):
 
     def count(self, where: Where = None, *, index: str | None = None) -> int:
         """Count the matching documents."""
-        return wait(self._using(index).count(self._query(where, (), None, index)))
+        return wait(self._using(index).count(self._query(where)))
 
     def explain(
         self,
@@ -71,7 +71,7 @@ class _DocumentReads(Generic[D]):
         index: str | None = None,
     ) -> str:
         """Describe how `find` would run, and which index it would use."""
-        return wait(self._using(index).explain(self._query(where, order_by, limit, index)))
+        return wait(self._using(index).explain(self._query(where, order_by, limit)))
 
     def _using(self, index: str | None) -> _native.Collection:
         return self._handle if index is None else self._handle.using_index(index)
@@ -125,7 +125,7 @@ class TransactionCollection(_Documents[D]):
     @must_await
     def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
         """Change some fields of a document; see `Collection.patch`."""
-        return self._revise(id, lambda stored: self._codec.patched(stored, patch))
+        return self._revise(id, lambda old: self._codec.patched(self._handle, old, patch))
 
     def _revise(self, id: Id, revise: Callable[[Document], Document]) -> D | None:
         while found := wait(self._handle.get_to_replace(id_text(id))):
@@ -142,7 +142,7 @@ class Collection(_Documents[D]):
     def __init__(
         self, db: _native.Database, native: _native.Collection, codec: DocumentCodec[D]
     ) -> None:
-        super().__init__(native.filling_id_field() if codec.fills_id else native, codec)
+        super().__init__(native, codec)
         self._db = db
 
     @acquiring
@@ -173,8 +173,7 @@ class Collection(_Documents[D]):
         query, for as long as history is kept: five minutes by default. With `live`, the cursors
         do not expire, and each page shows the current state.
         """
-        query = self._query(where, order_by, None, index)
-        call = self._using(index).find_page(query, size, decode_cursor(after), live)
+        call = self._using(index).find_page(self._query(where, order_by), size, after, live)
         return self._codec.decode_page(*wait(call))
 
     def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:
@@ -201,7 +200,9 @@ class Collection(_Documents[D]):
     ) -> Progress:
         """Patch all matching documents; see `patch` and `rewrite`."""
         run = self._bulk(where, name)
-        return run_bulk(self._db, run, lambda old: self._codec.patched(old, patch), progress)
+        return run_bulk(
+            self._db, run, lambda old: self._codec.patched(self._handle, old, patch), progress
+        )
 
     def delete_where(
         self,
@@ -211,8 +212,9 @@ class Collection(_Documents[D]):
         progress: Callable[[Progress], object] | None = None,
     ) -> Progress:
         """Delete all matching documents; see `rewrite`."""
-        run = self._handle.bulk((self._codec.translation.strictly(where), [], None), name)
-        return run_bulk(self._db, run, None, progress)
+        if where is None:
+            raise InvalidError("`where` must not be None; to delete all, use `drop_collection`")
+        return run_bulk(self._db, self._bulk(where, name), None, progress)
 
     def rewrite(
         self,
@@ -229,17 +231,24 @@ class Collection(_Documents[D]):
         run again after a conflict. An error stops it, with a note that names the document.
 
         With a `name`, any process continues where the last run of that name has stopped, and does
-        nothing once it is finished.
+        nothing once it is finished. It must have the same `where`.
         """
         run = self._bulk(where, name)
         return run_bulk(self._db, run, lambda old: self._codec.rewritten(old, function), progress)
 
     def _bulk(self, where: Where, name: str | None) -> _native.BulkRun:
-        return self._handle.bulk(self._query(where, (), None, None), name)
+        return self._handle.bulk(self._query(where), name)
 
     def set_schema(self, schema: dict[str, Any] | None) -> None:
         """Set or remove the JSON Schema. Existing documents are checked at their next write."""
         wait(self._handle.set_schema(schema))
+
+    def set_kinds(self, kinds: Mapping[str, str | None]) -> None:
+        """Declare the kinds of fields by their paths, as in {"due": "timestamp"}.
+
+        None forgets one. The indexes on those fields are rebuilt. A model declares its own kinds.
+        """
+        wait(self._handle.set_kinds(list(kinds.items())))
 
     def rebuild_columns(self) -> None:
         """Rebuild SQL's columns from the current documents. If interrupted, call it again."""
@@ -251,24 +260,3 @@ class Collection(_Documents[D]):
 
     def _within(self, tx: _native.Transaction) -> TransactionCollection[D]:
         return TransactionCollection(self._handle.within(tx), self._codec)
-
-
-def open_collection(
-    db: _native.Database,
-    name: str,
-    codec: DocumentCodec[D],
-    indexes: Iterable[Index],
-    schema: dict[str, Any] | None,
-    placement: str | None,
-) -> Collection[D]:
-    codec.translation.declare(indexes)
-    while True:
-        call = _native.Collection.open(db, name, codec.translation.indexes, schema, placement)
-        try:
-            native = wait(call)
-        except InvalidError as error:
-            codec.translation.keep_existing_index(error)
-        else:
-            codec.translation.warn_of_outdated_indexes()
-            codec.translation.has_had_field = native.has_had_field
-            return Collection(db, native, codec)

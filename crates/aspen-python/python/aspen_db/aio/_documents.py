@@ -199,7 +199,9 @@ class Collection(_Documents[D]):
     ) -> Progress:
         """Patch all matching documents; see `patch` and `rewrite`."""
         run = self._bulk(where, name)
-        return await run_bulk(self._db, run, lambda old: self._codec.patched(self._handle, old, patch), progress)
+        return await run_bulk(
+            self._db, run, lambda old: self._codec.patched(self._handle, old, patch), progress
+        )
 
     async def delete_where(
         self,
