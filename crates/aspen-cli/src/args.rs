@@ -204,7 +204,7 @@ pub(crate) enum Command {
     /// Print a new ticket with the same or fewer rights, or manage named tickets.
     Ticket(TicketArgs),
     /// Bulk-load records from a file.
-    Import(ImportArgs),
+    Import(Box<ImportArgs>),
     /// Export keys and values to a file, at a single revision.
     Export(ExportArgs),
     /// Write a consistent backup of the whole store to a file.
@@ -251,8 +251,8 @@ impl Cli {
                 true
             }
             Command::Watch(args) => args.table.is_some() || args.collection.is_some(),
-            Command::Import(ImportArgs { collection, .. })
-            | Command::Export(ExportArgs { collection, .. })
+            Command::Import(args) => args.collection.is_some(),
+            Command::Export(ExportArgs { collection, .. })
             | Command::Restore(RestoreArgs { collection, .. }) => collection.is_some(),
             _ => false,
         };

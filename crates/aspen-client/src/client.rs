@@ -7,9 +7,10 @@ use aspen_core::pacing::{Clients, ClusterLatencies};
 use aspen_core::runtime::boxed;
 use aspen_core::turn::Turns;
 use aspen_core::{
-    ClusterStatus, ControlError, ControlRequest, ControlResponse, KeyRange, KeyValueStore, Moved,
-    NodeReport, Position, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest,
-    ShardId, Shards, TransactionOutcome, WriteCommand, WriteError, runtime,
+    ClusterStatus, ControlError, ControlRequest, ControlResponse, GatherReply, GatherRequest,
+    KeyRange, KeyValueStore, Moved, NodeReport, Position, ReadError, ReadReply, ReadRequest,
+    Revision, ScanPage, ScanRequest, ShardId, Shards, TransactionOutcome, WriteCommand, WriteError,
+    runtime,
 };
 use aspen_net::Ticket;
 #[cfg(not(madsim))]
@@ -245,6 +246,14 @@ impl KeyValueStore for Client {
             self.topology_for(None, || request.validate()).await?.scan_first(request.clone()).await
         };
         retry_moved(&self.shared.options, attempt).await
+    }
+
+    async fn gather(
+        &self,
+        request: &GatherRequest,
+        at: Option<Revision>,
+    ) -> Result<Option<GatherReply>, ReadError> {
+        self.topology_for(at, || request.validate()).await?.gather(request, at).await
     }
 
     async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {

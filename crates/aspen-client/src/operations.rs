@@ -3,6 +3,7 @@
 pub(crate) mod cluster_access;
 pub(crate) mod compaction;
 pub(crate) mod control;
+mod gather;
 pub(crate) mod lease;
 pub(crate) mod participant;
 pub(crate) mod propose;

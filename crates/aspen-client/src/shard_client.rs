@@ -5,8 +5,9 @@ use std::sync::Arc;
 use aspen_core::pacing::{Clients, ClusterLatencies};
 use aspen_core::turn::Turns;
 use aspen_core::{
-    GroupId, KeyValueStore, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest,
-    TransactionOutcome, Watch, WatchError, WatchRequest, WatchStream, WriteCommand, WriteError,
+    GatherReply, GatherRequest, GroupId, KeyValueStore, ReadError, ReadReply, ReadRequest,
+    Revision, ScanPage, ScanRequest, TransactionOutcome, Watch, WatchError, WatchRequest,
+    WatchStream, WriteCommand, WriteError,
 };
 use async_trait::async_trait;
 
@@ -51,6 +52,14 @@ impl KeyValueStore for ShardClient {
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
         self.scan_page(request).await
+    }
+
+    async fn gather(
+        &self,
+        request: &GatherRequest,
+        at: Option<Revision>,
+    ) -> Result<Option<GatherReply>, ReadError> {
+        self.gather_once(request, at).await
     }
 
     async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {

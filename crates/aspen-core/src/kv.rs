@@ -1,5 +1,6 @@
 //! Keys, reads, writes, watches, leases and SQL: what a program asks of a store.
 
+pub(crate) mod gather;
 pub(crate) mod key;
 pub(crate) mod key_value;
 pub(crate) mod lease;
@@ -15,6 +16,7 @@ pub(crate) mod store;
 pub(crate) mod versionstamp;
 pub(crate) mod watch;
 
+pub use self::gather::{GatherReply, GatherRequest, GatherScan, Pointer, Targets};
 pub use self::key::{Key, Value};
 pub use self::key_value::KeyValue;
 pub use self::lease::{LeaseGrant, LeaseGuard, LeaseRevocation, LeaseStatus, Leases};

@@ -93,6 +93,8 @@ pub use command::{
 #[doc(hidden)]
 pub use duration_histogram::{DurationCounts, DurationHistogram};
 #[doc(hidden)]
+pub use kv::gather::{GATHER_SCANS_MAX, Gathered};
+#[doc(hidden)]
 pub use kv::lease::{EXPIRE_LEASES_MAX, validate_ttl};
 #[doc(hidden)]
 pub use kv::read::ReadBytes;

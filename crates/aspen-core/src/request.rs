@@ -12,6 +12,8 @@ pub mod commit;
 pub mod contention;
 pub mod credentials;
 pub mod etcd;
+#[doc(hidden)]
+pub mod gather;
 pub mod growth;
 pub mod health;
 pub mod integrity;

@@ -149,13 +149,13 @@ impl<T: DocumentType + 'static> Collection<T> {
     /// # Errors
     /// [`ErrorKind::Conflict`](crate::ErrorKind) if its id or a unique value is taken.
     pub async fn insert(&self, document: &T) -> Result<DocumentId> {
-        self.db.transact(async |tx| tx.collection(self).insert(document).await).await
+        self.db.write_alone(async |tx| tx.collection(self).insert(document).await).await
     }
 
     /// Inserts or replaces a document, which must have an id field.
     #[doc(alias = "upsert")]
     pub async fn put(&self, document: &T) -> Result<()> {
-        self.db.transact(async |tx| tx.collection(self).put(document).await).await
+        self.db.write_alone(async |tx| tx.collection(self).put(document).await).await
     }
 
     /// Changes a document atomically and returns the result, or `None` if it does not exist.
@@ -167,20 +167,20 @@ impl<T: DocumentType + 'static> Collection<T> {
         change: impl Fn(&mut T),
     ) -> Result<Option<T>> {
         let id = to_id(id)?;
-        self.db.transact(async |tx| tx.collection(self).update(id.clone(), &change).await).await
+        self.db.write_alone(async |tx| tx.collection(self).update(id.clone(), &change).await).await
     }
 
     /// Applies a JSON Patch or Merge Patch atomically. Returns the result, or `None` if the
     /// document does not exist. The result must still be a `T` with the same id.
     pub async fn patch(&self, id: impl fmt::Display, patch: &Patch) -> Result<Option<T>> {
         let id = to_id(id)?;
-        self.db.transact(async |tx| tx.collection(self).patch(id.clone(), patch).await).await
+        self.db.write_alone(async |tx| tx.collection(self).patch(id.clone(), patch).await).await
     }
 
     /// Deletes a document. Returns whether it existed.
     pub async fn delete(&self, id: impl fmt::Display) -> Result<bool> {
         let id = to_id(id)?;
-        self.db.transact(async |tx| Ok(self.documents.delete(tx.raw(), &id).await?)).await
+        self.db.write_alone(async |tx| Ok(self.documents.delete(tx.raw(), &id).await?)).await
     }
 
     /// Finds the documents that match a [`Predicate`] or [`Query`], in one consistent state.
@@ -191,7 +191,7 @@ impl<T: DocumentType + 'static> Collection<T> {
     /// Counts the documents that match.
     pub async fn count(&self, query: impl Into<Query>) -> Result<u64> {
         self.db.if_open()?;
-        Ok(self.documents.modelled().count(&self.raw().snapshot().await?, query).await?)
+        Ok(self.documents.modelled().count(self.raw().latest(), query).await?)
     }
 
     /// Returns the untyped collection, for other fields than `T`'s, selected fields, JSONPath and index
@@ -350,10 +350,7 @@ fn find<T: DocumentType + 'static>(
     query: Query,
 ) -> impl Stream<Item = Result<T>> + Send + 'static {
     let found = async move {
-        let reader = match reader {
-            Some(reader) => reader,
-            None => Reader::Snapshot(documents.collection().snapshot().await?),
-        };
+        let reader = reader.unwrap_or_else(|| documents.collection().latest());
         documents.modelled().find(reader, query).await
     };
     stream::once(found).try_flatten().and_then(|document| future::ready(document.to())).err_into()

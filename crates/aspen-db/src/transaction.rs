@@ -87,8 +87,26 @@ impl Aspen {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn try_transact<T, E, F>(
+    pub async fn try_transact<T, E, F>(&self, body: impl FnMut(Transaction) -> F) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+        E: From<Error>,
+    {
+        self.transact_on(self.database(), body).await
+    }
+
+    /// Runs a single write of a layer, which may guess what it would otherwise read first.
+    #[cfg(feature = "documents")]
+    pub(crate) async fn write_alone<T, F>(&self, body: impl FnMut(Transaction) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        self.transact_on(&self.database().guessing(), body).await
+    }
+
+    async fn transact_on<T, E, F>(
         &self,
+        database: &aspen_txn::Database,
         mut body: impl FnMut(Transaction) -> F,
     ) -> Result<T, E>
     where
@@ -108,7 +126,8 @@ impl Aspen {
                 Ok(value)
             }
         };
-        self.if_open()?.database().run(run).await.map_err(|RunError(error)| error)
+        self.if_open()?;
+        database.run(run).await.map_err(|RunError(error)| error)
     }
 }
 

@@ -84,6 +84,8 @@ mod error_conversions;
 pub mod feed;
 mod fingerprint;
 mod finite;
+#[doc(hidden)]
+pub mod gather;
 #[cfg(any(doc, doctest))]
 pub mod guide;
 mod kind;

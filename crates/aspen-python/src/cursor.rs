@@ -135,7 +135,10 @@ impl Cursor {
         let Ok(source) = self.source.even_if_closed().cloned() else { return };
         source.closed.set();
         let _context = source.connection.process.enter();
-        runtime::spawn(async move { source.buffer.lock().await.close() });
+        if source.buffer.try_lock().map(|mut buffer| buffer.close()).is_err() {
+            let source = source.clone();
+            runtime::spawn(async move { source.buffer.lock().await.close() });
+        }
     }
 }
 

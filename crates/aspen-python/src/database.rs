@@ -219,10 +219,9 @@ impl Database {
     }
 
     fn sql(&self, query: String, params: SqlArguments) -> Result<Call> {
-        let call = self.0.call(|db| async move {
-            Ok(from_rows(db.sql_with(query, to_parameters(params)).await?))
-        });
-        call?.spawned()
+        self.0.call(
+            |db| async move { Ok(from_rows(db.sql_with(query, to_parameters(params)).await?)) },
+        )
     }
 
     fn backup(&self, path: PathBuf) -> Result<Call> {

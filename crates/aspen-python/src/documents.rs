@@ -62,11 +62,8 @@ pub(crate) struct View {
 }
 
 impl View {
-    async fn reader(&self) -> Result<Reader, DocumentError> {
-        match &self.reader {
-            Some(reader) => Ok(reader.clone()),
-            None => Ok(Reader::Snapshot(self.documents.snapshot().await?)),
-        }
+    fn reader(&self) -> Reader {
+        self.reader.clone().unwrap_or_else(|| self.documents.latest())
     }
 
     /// Runs `body` in the view's transaction, or in one of its own.
@@ -77,7 +74,7 @@ impl View {
         match &self.reader {
             Some(Reader::Transaction(tx)) => Ok(body(tx.clone()).await?),
             Some(_) => Err(Failure::invalid("a snapshot is read-only")),
-            None => Ok(self.documents.database().run(body).await?),
+            None => Ok(self.documents.database().guessing().run(body).await?),
         }
     }
 }
@@ -185,7 +182,7 @@ impl Collection {
     fn get_to_replace(&self, id: String) -> Result<Call> {
         let id = DocumentId::new(id)?;
         self.0.call(|view| async move {
-            let found = view.documents.get(view.reader().await?, &id).await?;
+            let found = view.documents.get(view.reader(), &id).await?;
             Ok(found.map(|found| (Document(found.clone()), StoredDocument(found))))
         })
     }
@@ -226,9 +223,15 @@ impl Collection {
     fn find(&self, query: QueryArgument) -> Result<Cursor> {
         let owner = self.0.get()?;
         let view = owner.clone();
-        let found = async move { view.documents.find(view.reader().await?, query.0).await };
+        let found = async move { view.documents.find(view.reader(), query.0).await };
         let found = found.try_flatten_stream().map_ok(Document).map_err(Error::from);
-        Ok(Cursor::new(owner, found, |document| document.0.text().len()).spawning())
+        Ok(Cursor::new(owner, found, |document| document.0.text().len()))
+    }
+
+    fn find_one(&self, query: QueryArgument) -> Result<Call> {
+        self.0.call(|view| async move {
+            Ok(view.documents.find(view.reader(), query.0).await?.try_next().await?.map(Document))
+        })
     }
 
     fn find_page(
@@ -242,24 +245,20 @@ impl Collection {
         let cursor = cursor.map(str::parse::<document::Cursor>).transpose()?;
         let as_asked = move |cursor: document::Cursor| if is_live { cursor.live() } else { cursor };
         let cursor = cursor.map(as_asked);
-        let call = self.0.call(|view| async move {
+        self.0.call(|view| async move {
             let page = view.documents.find_page(query.0, size, cursor.as_ref()).await?;
             let next = page.cursor.map(|cursor| as_asked(cursor).to_string());
             Ok((page.documents.into_iter().map(Document).collect::<Vec<_>>(), next))
-        });
-        call?.spawned()
+        })
     }
 
     fn count(&self, query: QueryArgument) -> Result<Call> {
-        let call = self.0.call(|view| async move {
-            Ok(view.documents.count(view.reader().await?, query.0).await?)
-        });
-        call?.spawned()
+        self.0.call(|view| async move { Ok(view.documents.count(view.reader(), query.0).await?) })
     }
 
     fn explain(&self, query: QueryArgument) -> Result<Call> {
         let call = self.0.call(|view| async move {
-            Ok(view.documents.explain(view.reader().await?, query.0).await?.to_string())
+            Ok(view.documents.explain(view.reader(), query.0).await?.to_string())
         });
         call?.spawned()
     }

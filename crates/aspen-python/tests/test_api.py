@@ -116,7 +116,7 @@ async def test_table_keys_keep_their_types_and_order(db):
     await done(table.update((key, value) for key in reversed(keys)))
     assert repr(await listed(table.items())) == repr([(key, value) for key in keys])
     assert [key for key, _ in await listed(table.prefix("a"))] == keys[4:6]
-    assert await listed(table.range(0, 2)) == [(1, value)]
+    assert await listed(table.range("", "b")) == [("", value), ("a\0", value)]
     assert await done(table.count()) == len(keys)
     assert await done(db.table_names()) == ["t"]
 

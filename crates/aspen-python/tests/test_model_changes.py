@@ -38,7 +38,7 @@ def test_a_validator_that_changes_every_read_does_not_change_what_is_stored(db):
 
 
 def test_an_index_on_a_field_that_is_not_stored_is_refused(db):
-    with pytest.raises(InvalidError, match="no field `dew.x`"):
+    with pytest.raises(InvalidError, match="no field `dew"):
         db.collection("t", model=Ticket, indexes=[Index("once", ["@id", "dew.x"])])
 
 

@@ -221,7 +221,7 @@ async def test_what_has_no_single_meaning_is_refused(either):
     with pytest.raises(InvalidError, match="no field `nn`"):
         await listed(items.find(order_by="-nn"))
     for patch in {"nn": 1}, [{"op": "add", "path": "/nn", "value": 1}]:
-        with pytest.raises(InvalidError, match="no field `/?nn`"):
+        with pytest.raises(InvalidError, match=r"no field `/?nn`"):
             await done(items.patch("a", patch))
 
 

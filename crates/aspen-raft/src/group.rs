@@ -149,6 +149,17 @@ impl Group {
         Box::pin(self.reader.scan(request))
     }
 
+    /// Returns the revision at which a linearizable [`Group::scan`] of a range would read.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn clean_revision<'a>(
+        &'a self,
+        range: &'a aspen_core::KeyRange,
+    ) -> BoxFuture<'a, Result<Revision, ReadError>> {
+        Box::pin(self.reader.clean_revision(range))
+    }
+
     /// Answers read-only SQL, as fresh as [`Group::read`] would be. Any replica answers.
     ///
     /// # Errors

@@ -101,6 +101,11 @@ pub async fn cooperate() {
     tokio::task::yield_now().await;
 }
 
+/// Returns to whatever polls this future, once. Unlike [`cooperate`], it also does outside a task.
+pub async fn yield_now() {
+    tokio::task::yield_now().await;
+}
+
 /// The monotonic clock. It stops while the machine is suspended, unlike [`BootInstant`].
 pub fn now() -> Instant {
     backend::now()

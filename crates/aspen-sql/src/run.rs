@@ -1,4 +1,4 @@
-//! The execution of one query, on a connection of its own.
+//! The execution of one query, on a connection that it has to itself.
 
 use aspen_core::{
     KEY_BYTES_MAX, Revision, SQL_COLUMNS_MAX, SQL_QUERY_BYTES_MAX, SqlError, SqlParameters,
@@ -40,46 +40,74 @@ pub fn answer(
     stop: &StopSignal,
 ) -> Result<SqlReply, SqlError> {
     let parameters = SqlParameters::default();
-    with_rows((connection, views), &request.query, &parameters, stop, |columns, next| {
-        let mut rows = SqlRows::new(revision, columns, request.rows_max)?;
-        while let Some(row) = next()? {
-            if !rows.has_room() {
-                rows.truncate();
-                break;
+    GuardedConnection::new((connection, views))?.with_rows(
+        &request.query,
+        &parameters,
+        stop,
+        |columns, next| {
+            let mut rows = SqlRows::new(revision, columns, request.rows_max)?;
+            while let Some(row) = next()? {
+                if !rows.has_room() {
+                    rows.truncate();
+                    break;
+                }
+                rows.push(row)?;
             }
-            rows.push(row)?;
-        }
-        Ok(rows.finish())
-    })
+            Ok(rows.finish())
+        },
+    )
 }
 
 /// Computes the next row of a result.
 pub(super) type NextRow<'a> = &'a mut dyn FnMut() -> Result<Option<SqlRow>, SqlError>;
 
-/// Starts a query, and passes the names of its columns and its rows to `consume`.
-pub(super) fn with_rows<T>(
-    (mut connection, views): (Connection, Views),
-    query: &str,
-    parameters: &SqlParameters,
-    stop: &StopSignal,
-    consume: impl FnOnce(Vec<String>, NextRow<'_>) -> Result<T, SqlError>,
-) -> Result<T, SqlError> {
-    let _counting = CountingThread::new(stop.account().map(|it| it.temporary_files.clone()));
-    let _heap = CountedHeap::new(stop.account());
-    crate::sharded::refuse_number_against_value(query, parameters, !views.named.is_empty())?;
-    let refused = Refused::default();
-    guard(&mut connection, views, &refused, stop).map_err(store_error)?;
-    let failed = |error| query_error(error, &refused, stop);
-    let mut statement = connection.prepare(query).map_err(failed)?;
-    let names = column_names(&statement)?;
-    for (number, value) in (1_usize..).zip(bound_values(&statement, parameters)?) {
-        bind(&mut statement, number, value).map_err(failed)?;
+/// A connection that is restricted to SELECT over its tables. It keeps its compiled statement.
+pub(super) struct GuardedConnection {
+    connection: Connection,
+    refused: Refused,
+    has_named_tables: bool,
+}
+
+impl GuardedConnection {
+    pub(super) fn new((mut connection, views): (Connection, Views)) -> Result<Self, SqlError> {
+        let (refused, has_named_tables) = (Refused::default(), !views.named.is_empty());
+        let authorizer = allowed::authorizer(views, refused.clone());
+        connection.authorizer(Some(authorizer)).map_err(store_error)?;
+        Ok(Self { connection, refused, has_named_tables })
     }
-    let columns = names.len();
-    let mut found = statement.raw_query();
-    consume(names, &mut || {
-        found.next().map_err(failed)?.map(|row| values(row, columns)).transpose().map_err(failed)
-    })
+
+    /// Starts a query, and passes the names of its columns and its rows to `consume`.
+    pub(super) fn with_rows<T>(
+        &mut self,
+        query: &str,
+        parameters: &SqlParameters,
+        stop: &StopSignal,
+        consume: impl FnOnce(Vec<String>, NextRow<'_>) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        let Self { connection, refused, has_named_tables } = self;
+        let _counting = CountingThread::new(stop.account().map(|it| it.temporary_files.clone()));
+        let _heap = CountedHeap::new(stop.account());
+        crate::sharded::refuse_number_against_value(query, parameters, *has_named_tables)?;
+        limit_time(connection, stop).map_err(store_error)?;
+        let failed = |error| query_error(error, refused, stop);
+        // The cache trims the text, which would shift the offset in an error.
+        let untrimmed = |error| connection.prepare(query).err().unwrap_or(error);
+        let mut statement = connection.prepare_cached(query).map_err(untrimmed).map_err(failed)?;
+        let names = column_names(&statement)?;
+        for (number, value) in (1_usize..).zip(bound_values(&statement, parameters)?) {
+            bind(&mut statement, number, value).map_err(failed)?;
+        }
+        let columns = names.len();
+        let mut found = statement.raw_query();
+        consume(names, &mut || {
+            found
+                .next()
+                .map_err(failed)?
+                .map(|row| values(row, columns))
+                .transpose()
+                .map_err(failed)
+        })
+    }
 }
 
 /// SQLite's reason for not compiling a query.
@@ -100,7 +128,9 @@ pub(super) fn compile(
         return Err(stop.error());
     }
     // Some pragmas take effect when they are prepared.
-    guard(connection, views.clone(), &Refused::default(), stop).map_err(store_error)?;
+    let authorizer = allowed::authorizer(views.clone(), Refused::default());
+    connection.authorizer(Some(authorizer)).map_err(store_error)?;
+    limit_time(connection, stop).map_err(store_error)?;
     let compiled = match connection.prepare(query) {
         Ok(statement) => Ok(statement.column_names().map(ToOwned::to_owned).collect()),
         Err(Error::SqliteFailure(_, Some(message))) => Err(CompileError { message, offset: 0 }),
@@ -152,16 +182,9 @@ pub fn configure(connection: &Connection) -> rusqlite::Result<()> {
     percentile::register(connection)
 }
 
-/// Restricts the connection to SELECT over the views, within the time limit.
-fn guard(
-    connection: &mut Connection,
-    views: Views,
-    refused: &Refused,
-    stop: &StopSignal,
-) -> rusqlite::Result<()> {
+fn limit_time(connection: &mut Connection, stop: &StopSignal) -> rusqlite::Result<()> {
     let stop = stop.clone();
-    connection.progress_handler(STEPS_PER_LOOK, Some(move || stop.is_due()))?;
-    connection.authorizer(Some(allowed::authorizer(views, refused.clone())))
+    connection.progress_handler(STEPS_PER_LOOK, Some(move || stop.is_due()))
 }
 
 fn column_names(statement: &Statement<'_>) -> Result<Vec<String>, SqlError> {

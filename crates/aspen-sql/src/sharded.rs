@@ -9,6 +9,8 @@
 mod cache;
 mod cursor;
 mod history;
+mod inline;
+mod kept;
 mod minimum;
 mod named;
 mod one_shard;
@@ -19,6 +21,7 @@ mod rows;
 mod session;
 mod shard_name;
 mod shard_sql;
+mod slot;
 mod statement;
 mod streaming;
 mod table;
@@ -36,11 +39,13 @@ use aspen_core::{
 use async_trait::async_trait;
 use rusqlite::Connection;
 
+use self::kept::KeptConnections;
 pub use self::named::{Collation, NamedTable, ReadSnapshot};
 pub use self::one_shard::ShardState;
 use self::pushdown::Pushdown;
 use self::session::{Failure, QuerySession, Scope};
 use self::shard_name::names_shard;
+use self::slot::Slot;
 #[doc(hidden)]
 pub use self::statement::QueryAccess;
 use self::streaming::PausedQueries;
@@ -115,12 +120,13 @@ pub struct ShardedSql {
     /// For queries that are only compiled, which must not wait for those that run.
     compiling: QueryPermits,
     paused: AssertUnwindSafe<PausedQueries>,
+    kept: AssertUnwindSafe<Arc<KeptConnections>>,
 }
 
 impl Default for ShardedSql {
     fn default() -> Self {
-        let (compiling, paused) = Default::default();
-        Self { permits: QueryPermits::outer(), compiling, paused }
+        let (compiling, paused, kept) = Default::default();
+        Self { permits: QueryPermits::outer(), compiling, paused, kept }
     }
 }
 
@@ -223,13 +229,13 @@ fn run_once(
     if stop.is_due() {
         return Err(stop.error());
     }
-    let (connection, views) = open(session, has_shard_column).map_err(store_error)?;
+    let (connection, views) = open(&Slot::new(session), has_shard_column).map_err(store_error)?;
     answer(connection, views, request, Revision::OF_SEVERAL_SHARDS, stop)
 }
 
 /// A connection to an empty database with the virtual tables.
 fn open(
-    session: &Arc<QuerySession>,
+    session: &Slot<QuerySession>,
     has_shard_column: bool,
 ) -> rusqlite::Result<(Connection, Views)> {
     let connection = crate::temporary_files::connect(":memory:")?;

@@ -21,6 +21,8 @@ pub struct StopSignal {
     caller: watch::Receiver<()>,
     /// The account of the node, if a remote client has sent the query.
     account: Option<Arc<MemoryAccount>>,
+    /// Whether the query runs on its caller's thread, and so must fail instead of waiting.
+    pub(super) is_inline: bool,
 }
 
 impl StopSignal {
@@ -29,7 +31,7 @@ impl StopSignal {
         let (waiting, caller) = watch::channel(());
         let deadline = Arc::new(Mutex::new(runtime::now() + limit));
         let account = RequestMemory::current().map(|memory| memory.account().clone());
-        (Self { deadline, limit, caller, account }, waiting)
+        (Self { deadline, limit, caller, account, is_inline: false }, waiting)
     }
 
     pub(super) fn account(&self) -> Option<&Arc<MemoryAccount>> {

@@ -144,7 +144,7 @@ fn owners(shards: ShardAccess<'_>, operation: &Operation) -> Vec<ShardId> {
 
 /// The revision of a transaction that has committed but whose results were too large to keep. They
 /// are not needed here.
-fn committed_without_results(error: WriteError) -> Result<Revision, TransactionError> {
+pub(crate) fn committed_without_results(error: WriteError) -> Result<Revision, TransactionError> {
     match error {
         WriteError {
             failure: WriteFailure::Rejected(Rejection::ResultDropped { revision }),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::{InvalidRequest, KeyRange, KeyValueStore, Pins, Position};
+use aspen_core::{GatherRequest, InvalidRequest, KeyRange, KeyValueStore, Pins, Position};
 
 use crate::{Prefix, RunOptions, Snapshot, Transaction, TransactionError};
 
@@ -41,12 +41,13 @@ pub struct Database {
     store: Arc<dyn KeyValueStore>,
     options: RunOptions,
     prefix: Prefix,
+    pub(crate) may_guess: bool,
 }
 
 impl Database {
     /// Creates a database that runs transactions on `store` with the default options.
     pub fn new(store: Arc<dyn KeyValueStore>) -> Self {
-        Self { store, options: RunOptions::default(), prefix: Prefix::default() }
+        Self { store, options: RunOptions::default(), prefix: Prefix::default(), may_guess: false }
     }
 
     /// Returns a handle to the same store with different options.
@@ -108,6 +109,20 @@ impl Database {
     /// Fails if the latest revisions cannot be read.
     pub async fn snapshot_of(&self, range: &KeyRange) -> Result<Snapshot, TransactionError> {
         Ok(Snapshot::newest(self.store.clone(), range).await?.confined_to(&self.prefix))
+    }
+
+    /// Takes a snapshot of a request's range, and [reads ahead](Transaction::gather) in the same
+    /// round trip.
+    ///
+    /// # Errors
+    /// See [`Database::snapshot_of`].
+    pub async fn snapshot_gathering(
+        &self,
+        request: GatherRequest,
+    ) -> Result<Snapshot, TransactionError> {
+        self.prefix.check_range(&request.within)?;
+        let snapshot = Box::pin(Snapshot::gathering(self.store.clone(), request)).await?;
+        Ok(snapshot.confined_to(&self.prefix))
     }
 
     /// Takes one snapshot of several ranges; see [`Database::snapshot_of`].

@@ -1,7 +1,9 @@
 //! The shared state of a transaction's clones: its reads, overlaid with its pending writes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use aspen_core::{Key, Value};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use crate::TransactionError;
@@ -34,6 +36,9 @@ pub(crate) struct State {
     pub(crate) writes: Arc<WriteSet>,
     pub(crate) recent: RecentWrites,
     pub(crate) avoids_read_locks: bool,
+    /// See [`crate::guesses`].
+    pub(crate) guesses: BTreeMap<Key, Option<Value>>,
+    pub(crate) may_guess: bool,
 }
 
 /// Whether reads are checked at the commit.

@@ -101,11 +101,15 @@ impl Transaction {
         if let Some(first) = keys.first().filter(|_| writes.has_stamped_keys()) {
             stored.revision_of(&KeyRange::single(first)).await?;
         }
+        let state = self.inner.open()?;
         let pending = keys.iter().map(|key| {
             let revision = writes.has_stamped_keys().then(|| KeyRange::single(key));
             match writes.pending_value(key, revision.and_then(|it| stored.revision_read_of(&it))) {
                 PendingValue::Unreadable => {
                     Err(TransactionError::Unreadable { range: KeyRange::single(key) })
+                }
+                PendingValue::Stored if let Some(guess) = state.guesses.get(key) => {
+                    Ok(PendingValue::Known(guess.clone()))
                 }
                 pending => Ok(pending),
             }

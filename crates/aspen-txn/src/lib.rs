@@ -58,6 +58,7 @@ mod cross_shard;
 mod database;
 mod error;
 mod expiry;
+mod guesses;
 #[cfg(any(doc, doctest))]
 pub mod guide;
 mod inner;
@@ -69,6 +70,7 @@ mod prefix;
 mod range_query;
 mod range_read;
 mod range_set;
+mod read_ahead;
 mod read_set;
 mod retry_snapshot;
 mod run;

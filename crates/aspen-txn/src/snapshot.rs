@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use aspen_core::access::KeySet;
 use aspen_core::{
-    ConsistentCut, Key, KeyRange, KeyValue, KeyValueStore, LeaseId, Pins, Position, Projection,
-    Revision, ScanOrder, ScanPage, ScanRequest,
+    ConsistentCut, GatherRequest, Key, KeyRange, KeyValue, KeyValueStore, LeaseId, Pins, Position,
+    Projection, Revision, ScanOrder, ScanPage, ScanRequest,
 };
 use futures_util::stream::{self, BoxStream};
 
@@ -76,6 +76,25 @@ impl Snapshot {
         range: &KeyRange,
     ) -> Result<Self, TransactionError> {
         retry_moved(has_moved, || Self::newest_once(store.clone(), range)).await
+    }
+
+    /// Takes the newest state of a request's range, with that request if the store can.
+    pub(crate) async fn gathering(
+        store: Arc<dyn KeyValueStore>,
+        request: GatherRequest,
+    ) -> Result<Self, TransactionError> {
+        let (newest, range) = (StoredReads::new(store.clone(), None), request.within.clone());
+        if !newest.gather(request).await? {
+            return Box::pin(Self::newest(store, &range)).await;
+        }
+        let revisions = newest.revisions();
+        let (revision, keys) = match newest.shards().await? {
+            ShardAccess::All(_) => (Position::OfShards(revisions.clone().into()), range),
+            ShardAccess::One(_) => (newest.revision().await?.into(), KeyRange::all()),
+        };
+        let stored =
+            newest.fixed_at(revision.clone(), ConsistentCut::assume(keys.into(), revisions));
+        Ok(Self { stored: Arc::new(stored), revision, pin: None, prefix: Prefix::default() })
     }
 
     /// Takes the newest state of some keys, or of all that the caller may read.
@@ -244,6 +263,15 @@ impl Snapshot {
         let rest = page.cursor.is_some().then(|| rest_of(&query.range, &page, order));
         let next = rest.and_then(|rest| query.rest(rest, page.entries.len()));
         Ok(RangePage { entries: page.entries, next })
+    }
+
+    /// Reads ahead; see [`Transaction::gather`](crate::Transaction::gather).
+    ///
+    /// # Errors
+    /// See [`Snapshot::get`].
+    pub async fn gather(&self, request: GatherRequest) -> Result<(), TransactionError> {
+        self.prefix.check_range(&request.within)?;
+        Box::pin(self.stored.gather(request)).await.map(drop)
     }
 
     /// Counts the keys in a range.

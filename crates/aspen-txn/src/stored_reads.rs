@@ -1,5 +1,6 @@
 //! Reads of the store, in each shard at the revision of its first read.
 
+mod ahead;
 mod progress;
 
 use std::collections::BTreeMap;
@@ -7,8 +8,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aspen_core::{
-    Consistency, ConsistentCut, InvalidRequest, Key, KeyRange, KeyValue, KeyValueStore, Position,
-    Projection, ReadError, Revision, ScanPage, ScanRequest, ShardId, runtime,
+    Consistency, ConsistentCut, Gathered, InvalidRequest, Key, KeyRange, KeyValue, KeyValueStore,
+    Position, Projection, ReadError, Revision, ScanPage, ScanRequest, ShardId, runtime,
 };
 use futures_util::future::BoxFuture;
 
@@ -37,8 +38,8 @@ pub(crate) struct StoredReads {
     /// The shard of all reads, if only one may be read.
     bound: OnceLock<ShardId>,
     progress: parking_lot::Mutex<ReadProgress>,
-    /// Values at the revision of their shard, which need no request.
-    prefetched: BTreeMap<Key, Option<KeyValue>>,
+    /// Values and pages at the revision of their shard's checked reads, which need no request.
+    gathered: parking_lot::Mutex<Gathered>,
     /// Supplies the revision for the first read of each of its shards.
     snapshot: Option<RetrySnapshot>,
     allows_lease_reads: bool,
@@ -63,7 +64,7 @@ impl StoredReads {
             age_ms_max,
             bound: OnceLock::new(),
             progress: parking_lot::Mutex::default(),
-            prefetched: BTreeMap::new(),
+            gathered: parking_lot::Mutex::default(),
             snapshot: None,
             allows_lease_reads: false,
         }
@@ -102,7 +103,7 @@ impl StoredReads {
             progress.revisions.insert(shard, revision);
             // They count as several requests, so that a read-only transaction validates them.
             (progress.began, progress.requests) = (Some(runtime::now()), 2);
-            self.prefetched = values;
+            self.gathered.get_mut().add_values(values);
         }
         self
     }
@@ -272,8 +273,8 @@ impl StoredReads {
         }
     }
 
-    /// Reads keys; one result for each.
-    pub(crate) async fn values(
+    /// Reads keys, whether or not they were read ahead; one result for each.
+    async fn request_values(
         &self,
         keys: Vec<Key>,
         isolation: Isolation,
@@ -284,11 +285,6 @@ impl StoredReads {
         let is_sharded = keys.len() > 1 && self.store().sole_shard(&KeyRange::all()).is_none();
         for key in keys.iter().take(if is_sharded { keys.len() } else { 1 }) {
             owners.extend(self.owners(shards, &KeyRange::single(key))?);
-        }
-        if !self.prefetched.is_empty()
-            && let Some(found) = keys.iter().map(|key| self.prefetched.get(key).cloned()).collect()
-        {
-            return self.check_age().map(|()| found);
         }
         loop {
             let mut in_flight = self.begin_read(&owners, isolation)?;
@@ -314,6 +310,9 @@ impl StoredReads {
         request: ScanRequest,
         isolation: Isolation,
     ) -> Result<ScanPage, TransactionError> {
+        if let Some(page) = self.gathered(isolation).and_then(|mut it| it.take_page(&request)) {
+            return self.check_age().map(|()| page);
+        }
         let shards = self.shards().await?;
         let owners = self.owners(shards, &request.range)?;
         loop {

@@ -10,9 +10,9 @@ use aspen_core::pacing::{Clients, ClusterLatencies};
 use aspen_core::runtime::sim::sleep;
 use aspen_core::turn::Turns;
 use aspen_core::{
-    CommitHints, Key, KeyRange, KeyValue, KeyValueStore, Position, ReadAt, ReadConflict, ReadError,
-    ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, ShardId, Shards, Transaction,
-    TransactionOutcome, WriteCommand, WriteError, WriteFailure,
+    CommitHints, GatherReply, GatherRequest, Key, KeyRange, KeyValue, KeyValueStore, Position,
+    ReadAt, ReadConflict, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest,
+    ShardId, Shards, Transaction, TransactionOutcome, WriteCommand, WriteError, WriteFailure,
 };
 use async_trait::async_trait;
 
@@ -103,6 +103,17 @@ impl KeyValueStore for ThinkingStore {
             let random = self.random.fork();
             Arc::new(Self { store, number, think_ms_max, random }) as Arc<dyn KeyValueStore>
         }))
+    }
+
+    async fn gather(
+        &self,
+        request: &GatherRequest,
+        at: Option<Revision>,
+    ) -> Result<Option<GatherReply>, ReadError> {
+        self.think().await;
+        let result = self.store.gather(request, at).await;
+        self.record("gather", &result, result.iter().flatten().map(|it| it.revision.get()).sum());
+        result
     }
 
     async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {

@@ -93,8 +93,11 @@ impl Indexes {
             let id = context.client.0 * RECORDS + (first + place) % RECORDS;
             changes.insert(id, (!random.one_in(4)).then(|| Item::draw(random)));
         }
-        let run = items.database().run_committed(async |tx| {
+        let (inserts, guessing) = (random.one_in(3), items.database().guessing());
+        let database = if random.one_in(4) { items.database() } else { &guessing };
+        let run = database.run_committed(async |tx| {
             let change = |(id, item): (&u64, &Option<Item>)| match item {
+                Some(item) if inserts => Change::Insert((*id,), item.clone()),
                 Some(item) => Change::Put((*id,), item.clone()),
                 None => Change::Delete((*id,)),
             };
@@ -116,6 +119,9 @@ impl Indexes {
             if let Some(before) = &before {
                 self.possible.judge(id, before.as_ref())?;
             }
+            if inserts && matches!(outcome, WriteOutcome::Unknown) {
+                item.iter().for_each(|item| self.possible.may_be_inserted(id, item.clone()));
+            }
             let has_changed = item.is_some() || before.flatten().is_some();
             self.possible.complete(id, item, has_changed, outcome);
         }
@@ -127,7 +133,11 @@ impl Indexes {
         let query = ItemQuery::draw(&context.random);
         // On one shard, both read at a single revision.
         let in_snapshot = context.store.shards().is_some() && context.random.one_in(2);
+        let is_latest = context.random.one_in(3);
         let run = async {
+            if is_latest {
+                return query_and_scan(items, items.latest(), query).await;
+            }
             if in_snapshot {
                 return query_and_scan(items, (&items.snapshot().await?).into(), query).await;
             }
@@ -138,7 +148,9 @@ impl Indexes {
             Some(Err(error)) => return outcome_of(error).map(drop),
             None => return Ok(()),
         };
-        count("indexes", if in_snapshot { "snapshot queries" } else { "transaction queries" }, 1);
+        let kind =
+            if in_snapshot || is_latest { "snapshot queries" } else { "transaction queries" };
+        count("indexes", kind, 1);
         judge(query, &found, &all)?;
         let mut own = (0..RECORDS).map(|place| context.client.0 * RECORDS + place);
         own.try_for_each(|id| self.possible.judge(id, all.get(&id)))
@@ -225,6 +237,7 @@ fn outcome_of(error: impl Into<QueryError>) -> Result<WriteOutcome, Violation> {
         QueryError::Compacted { .. }
         | QueryError::Index(
             IndexError::NotUnique { .. }
+            | IndexError::Exists { .. }
             | IndexError::UnknownIndex { .. }
             | IndexError::NoSuchIndex { .. },
         ) => Ok(WriteOutcome::NotApplied),

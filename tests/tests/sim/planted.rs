@@ -65,6 +65,16 @@ fn slow_a_range_that_is_not_checked_is_found() {
 }
 
 #[test]
+fn slow_a_stale_plan_is_found() {
+    is_found("metadata-not-checked", "indexes", 40);
+}
+
+#[test]
+fn slow_an_insert_that_trusts_its_guesses_is_found() {
+    is_found("guess-not-checked", "indexes", 20);
+}
+
+#[test]
 fn slow_a_lease_that_ends_with_its_leader_is_found() {
     is_found("lease-expires-early", "leases", 10);
 }

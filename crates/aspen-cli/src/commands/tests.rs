@@ -54,7 +54,7 @@ impl Shell {
             )),
             Command::Doc(args) => Box::pin(doc::run(store, space, args, out)),
             Command::Index(args) => Box::pin(index::run(store, space, args, out)),
-            Command::Import(args) => Box::pin(import::run(store, None, space, args, out)),
+            Command::Import(args) => Box::pin(import::run(store, None, space, *args, out)),
             Command::Export(args) => Box::pin(export::run(&self.store, space, args, out)),
             Command::Ts(args) => Box::pin(ts::run(store, space, args, out)),
             Command::Queue(args) => Box::pin(queue::run(store, space, args, out)),

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use aspen_core::{
     ClientRequest, ClientResponse, Consistency, InvalidRequest, LeaseRequest, Projection,
-    READ_BYTES_MAX, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, SqlError,
-    runtime,
+    READ_BYTES_MAX, ReadError, ReadReply, ReadRequest, Revision, SCAN_RESULTS_MAX, ScanPage,
+    ScanRequest, SqlError, runtime,
 };
 use aspen_net::{CallError, PeerAddress};
 
@@ -29,11 +29,12 @@ impl ShardClient {
         }
         request.validate()?;
         let affinity = affinity(request.consistency);
+        let is_past = revision_of(request.consistency).is_some();
         let answer_bytes = if request.keys.len() > 1 { READ_BYTES_MAX } else { 0 };
         let request = ClientRequest::Read { group: self.group(), request };
         let attempt = AttemptTimeout::Answer { bytes: answer_bytes };
         let reading = ReadCall::new(self, affinity, request, attempt);
-        match reading.run().await? {
+        match if is_past { reading.leader_first() } else { reading }.run().await? {
             ClientResponse::Read(result) => result,
             _ => Err(wrong_answer()),
         }
@@ -46,9 +47,12 @@ impl ShardClient {
             Projection::CountOnly => AttemptTimeout::Count,
             _ => AttemptTimeout::Answer { bytes: request.bytes_max },
         };
+        let is_short = revision_of(request.consistency).is_some()
+            && request.cursor.is_none()
+            && request.limit < SCAN_RESULTS_MAX;
         let request = ClientRequest::Scan { group: self.group(), request };
         let reading = ReadCall::new(self, affinity, request, attempt);
-        match reading.run().await? {
+        match if is_short { reading.leader_first() } else { reading }.run().await? {
             ClientResponse::Scan(result) => result,
             _ => Err(wrong_answer()),
         }
@@ -118,6 +122,13 @@ impl<'a> ReadCall<'a> {
     ) -> Self {
         let attempts = Attempts::new(&shard.shared, shard.group(), affinity, deadline);
         Self { shard, affinity, attempts, deadline, request, attempt }
+    }
+
+    /// Asks the leader first, which has probably given the revision to read. A follower that lacks
+    /// it would ask for a notice of every commit, and so make all writes dearer.
+    pub(crate) fn leader_first(mut self) -> Self {
+        self.attempts.begin_with_leader();
+        self
     }
 
     /// Waits for admission, and then sends the read.
@@ -209,6 +220,10 @@ impl<'a> ReadCall<'a> {
             | ClientResponse::Validate(Err(error))
             | ClientResponse::Parts(Err(error))
             | ClientResponse::Sql(Err(SqlError::Read(error))) => error.clone(),
+            ClientResponse::Encoded(Err(error)) => match error.not_leader() {
+                Some(hint) => hint.clone().into(),
+                None => return Ok(Some(response)),
+            },
             _ => {
                 if self.affinity == Affinity::Leader {
                     self.attempts.answered(peer);

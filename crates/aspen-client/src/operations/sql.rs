@@ -38,7 +38,8 @@ impl SqlQuery for ShardClient {
 
     async fn try_statement(&self, statement: &SqlStatement) -> Result<Option<SqlPage>, SqlError> {
         statement.validate()?;
-        let call = AllShardsCall::new(&self.shared, statement.request.clone());
+        let call =
+            AllShardsCall::new(&self.shared, statement.request.clone()).near(Some(self.group()));
         call.run_statement(SqlStatement { group: Some(self.group()), ..statement.clone() }).await
     }
 }
@@ -80,7 +81,9 @@ impl SqlQuery for Client {
         statement.validate()?;
         let is_of_newest = statement.position.is_none();
         let attempt = || async {
+            let only = self.shards.latest().and_then(|topology| topology.sharded.only());
             let call = AllShardsCall::new(&self.shared, statement.request.clone());
+            let call = call.near(only.map(|shard| shard.group()));
             let page = call.run_statement(statement.clone()).await;
             page.map_err(|error| FailedQuery { error, is_of_newest })
         };

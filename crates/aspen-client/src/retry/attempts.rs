@@ -54,6 +54,8 @@ pub(crate) struct Attempts<'a> {
     tried: BTreeSet<EndpointKey>,
     backoff: Backoff,
     pause_first: bool,
+    /// Whether the next attempt goes to a healthy leader, whatever the affinity.
+    leader_first: bool,
     restarts: u32,
     last_failure: Option<String>,
     /// The last answer, if it was a redirect: the leader that it named, and its text.
@@ -85,6 +87,7 @@ impl<'a> Attempts<'a> {
             tried: BTreeSet::new(),
             backoff: backoff(&shared.options),
             pause_first: false,
+            leader_first: false,
             restarts: 0,
             last_failure: None,
             redirect: None,
@@ -97,6 +100,12 @@ impl<'a> Attempts<'a> {
         loop {
             if self.deadline.has_passed() || self.shared.is_closed() {
                 return None;
+            }
+            if std::mem::take(&mut self.leader_first)
+                && let Some(leader) = self.shared.routes.healthy_leader(self.group)
+            {
+                self.tried.insert(leader.endpoint);
+                return Some(leader);
             }
             if !self.pause_first
                 && self.tried.len() < ROUND_PEERS_MAX
@@ -235,6 +244,11 @@ impl<'a> Attempts<'a> {
     pub(crate) fn pause_before_next(&mut self, error: &impl ToString) {
         self.pause_first = true;
         self.try_another(error);
+    }
+
+    /// Sends the first attempt to the leader, unless that is slow or suspect.
+    pub(crate) fn begin_with_leader(&mut self) {
+        self.leader_first = true;
     }
 
     /// Asks the leader first from then on.

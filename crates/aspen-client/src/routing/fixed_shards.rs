@@ -2,9 +2,9 @@
 
 use aspen_core::turn::Turns;
 use aspen_core::{
-    KeyRange, KeyValueStore, Position, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest,
-    ShardId, Shards, TransactionOutcome, Watch, WatchError, WatchRequest, WatchStream,
-    WriteCommand, WriteError,
+    GatherReply, GatherRequest, KeyRange, KeyValueStore, Position, ReadError, ReadReply,
+    ReadRequest, Revision, ScanPage, ScanRequest, ShardId, Shards, TransactionOutcome, Watch,
+    WatchError, WatchRequest, WatchStream, WriteCommand, WriteError,
 };
 use async_trait::async_trait;
 
@@ -32,6 +32,17 @@ impl KeyValueStore for CachedTopology {
         match self.sharded.only() {
             Some(shard) => shard.scan_page(request).await,
             None => self.cross_shard().scan_first(request).await,
+        }
+    }
+
+    async fn gather(
+        &self,
+        request: &GatherRequest,
+        at: Option<Revision>,
+    ) -> Result<Option<GatherReply>, ReadError> {
+        match self.sole_shard(&request.within) {
+            Some(shard) => self.shard(shard)?.gather_once(request, at).await,
+            None => Ok(None),
         }
     }
 

@@ -36,6 +36,8 @@ pub(crate) struct ClientGroup {
     pub(crate) read_breakers: [Breaker; 2],
     /// The same for counts and queries.
     pub(crate) query_breakers: [Breaker; 2],
+    /// When a node last said that it does not know the request to gather.
+    pub(crate) gather_refused: parking_lot::Mutex<Option<aspen_core::runtime::Instant>>,
 }
 
 impl ClientGroup {
@@ -46,6 +48,7 @@ impl ClientGroup {
             session: GroupSession::default(),
             hub: Hub::default(),
             turns: GroupTurns::default(),
+            gather_refused: Default::default(),
             succession: Succession::default(),
             writes: admission(options.writes_permitted()),
             write_bytes: admission(WRITE_WINDOW_BYTES),

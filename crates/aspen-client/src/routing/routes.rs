@@ -115,6 +115,15 @@ impl Routes {
         found.or_else(|| table.next_in_turn(tried, |_| true))
     }
 
+    /// Returns the presumed leader, unless it is slow or suspect.
+    pub(crate) fn healthy_leader(&self, group: GroupId) -> Option<Arc<PeerAddress>> {
+        let table = self.table.lock();
+        let is_healthy = |it: &Arc<PeerAddress>| {
+            table.peers.get(&it.endpoint).is_some_and(|peer| peer.rank() == 0)
+        };
+        table.leader(group).filter(is_healthy)
+    }
+
     /// Returns a peer's address, unless it is unknown or was recently unreachable.
     pub(crate) fn reachable(&self, peer: EndpointKey) -> Option<Arc<PeerAddress>> {
         let table = self.table.lock();

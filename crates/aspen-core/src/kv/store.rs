@@ -8,9 +8,9 @@ use async_trait::async_trait;
 use crate::pacing::{Clients, ClusterLatencies};
 use crate::turn::Turns;
 use crate::{
-    ControlError, GroupId, GroupMetrics, InvalidRequest, Key, KeyRange, KeyValue, NodeId,
-    NodeRecord, Position, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest, ShardId,
-    Shards, TransactionOutcome, Value, WriteCommand, WriteError,
+    ControlError, GatherReply, GatherRequest, GroupId, GroupMetrics, InvalidRequest, Key, KeyRange,
+    KeyValue, NodeId, NodeRecord, Position, ReadError, ReadReply, ReadRequest, Revision, ScanPage,
+    ScanRequest, ShardId, Shards, TransactionOutcome, Value, WriteCommand, WriteError,
 };
 
 /// An ordered, transactional key-value store.
@@ -41,6 +41,20 @@ pub trait KeyValueStore: Send + Sync {
     /// See [`ReadError`].
     async fn scan_first(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
         self.scan(request).await
+    }
+
+    /// Answers as much of a request as it can in one round trip, at a revision or else linearizably.
+    /// With `None`, the caller makes ordinary reads. A store that wraps another should forward it.
+    ///
+    /// # Errors
+    /// Only if those would fail too; see [`ReadError`].
+    async fn gather(
+        &self,
+        request: &GatherRequest,
+        at: Option<Revision>,
+    ) -> Result<Option<GatherReply>, ReadError> {
+        let _ = (request, at);
+        Ok(None)
     }
 
     /// Runs a write, atomically, exactly once.

@@ -4,14 +4,14 @@ use bytes::Bytes;
 
 use super::{
     BatchClass, Request, RequestId, RequestSpec, access, backup, commit, contention, credentials,
-    etcd, growth, health, integrity, replication, snapshot, sql, transfers, upgrade, watch,
+    etcd, gather, growth, health, integrity, replication, snapshot, sql, transfers, upgrade, watch,
 };
 use crate::capability::Capabilities;
 use crate::pacing::ClusterLatencies;
 use crate::turn::Grant;
 use crate::{
-    GroupId, KeyRange, NodeId, Reply, Revision, Rights, ShardId, SqlError, Term, Validation,
-    WriteError,
+    GatherReply, GroupId, KeyRange, NodeId, Reply, Revision, Rights, ShardId, SqlError, Term,
+    Validation, WriteError,
 };
 
 /// Implements [`Request`] for each row.
@@ -105,4 +105,5 @@ requests! {
     49 "get_time" Read Local any: health::GetTime => u64;
     51 "set_voting" Admin Write meta: replication::SetVoting => ();
     52 "end_transactions" Write Write group: commit::EndTransactions => bool;
+    53 "gather" Read Read group: gather::Gather => GatherReply;
 }

@@ -83,6 +83,39 @@ fn commit_requests_are_pinned() {
 }
 
 #[test]
+fn the_request_to_gather_is_pinned() {
+    use crate::{
+        GatherReply, GatherRequest, GatherScan, Key, KeyRange, Pointer, Revision, Targets,
+    };
+
+    let (key, revision) = (Key::try_from("k").unwrap(), Revision::new(9));
+    let pointers = [
+        Pointer::InKey { after_bytes: 4, after_elements: 5 },
+        Pointer::Value,
+        Pointer::NestedInValue,
+    ];
+    let scans = pointers.map(|pointer| GatherScan {
+        targets: Some(Targets { prefix: "p".into(), pointer, limit: 2 }),
+        ..GatherScan::new(KeyRange::all(), 3)
+    });
+    let request =
+        GatherRequest { within: KeyRange::all(), keys: vec![key.clone()], scans: scans.into() };
+    let gather = gather::Gather { group: GroupId::from_raw(1), request, at: Some(revision) };
+    let scan = [0, 0, 0, 3, 1, 1, b'p'];
+    let bytes = [
+        &[53, 38, 1, 0, 0, 1, 1, b'k', 3][..],
+        &scan,
+        &[0, 4, 5, 2],
+        &scan,
+        &[1, 2],
+        &scan,
+        &[2, 2, 1, 9],
+    ];
+    let reply = GatherReply { revision, found: Vec::new(), absent: vec![key], pages: Vec::new() };
+    pin(&gather, &bytes.concat(), &reply, &[9, 0, 1, 1, b'k', 0]);
+}
+
+#[test]
 fn snapshot_requests_are_pinned() {
     use super::snapshot::*;
     let (shard, ranges) = (crate::ShardId::new(2), vec![crate::KeyRange::all()]);

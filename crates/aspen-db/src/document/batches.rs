@@ -20,7 +20,7 @@ impl<T: DocumentType + 'static> Collection<T> {
 
     /// Inserts all documents or none, within the limits of one transaction. Returns their ids.
     pub async fn insert_many(&self, documents: &[T]) -> Result<Vec<DocumentId>> {
-        self.db.transact(async |tx| tx.collection(self).insert_many(documents).await).await
+        self.db.write_alone(async |tx| tx.collection(self).insert_many(documents).await).await
     }
 }
 

@@ -118,8 +118,10 @@ pub(crate) async fn new_indexes(db: Aspen) -> Result<()> {
     let taken = unique.insert(&Unique { email: "a".to_owned() }).await.unwrap_err();
     assert_eq!(taken.kind(), ErrorKind::Conflict);
     db.collection::<Unique>("accounts").await?;
-    let redefined = db.collection::<Indexed>("accounts").await.unwrap_err();
-    assert!(redefined.to_string().contains("by_email"), "{redefined}");
+    let redefined = db.collection::<Indexed>("accounts").await?;
+    redefined.insert(&Indexed { email: "a".to_owned() }).await?;
+    let duplicates = db.collection::<Unique>("accounts").await.unwrap_err();
+    assert!(duplicates.to_string().contains("by_email"), "{duplicates}");
     Ok(())
 }
 

@@ -15,6 +15,7 @@ mod jobs;
 mod keys;
 mod kinds;
 mod layers;
+mod requests;
 mod scopes;
 mod sharing;
 mod snapshots;

@@ -89,8 +89,7 @@ impl StoredDocuments {
         let mut declared: Declared =
             declared.transpose().map_err(unreadable(&key))?.unwrap_or_default();
         let top_level = |(path, kind): (&String, &FieldKind)| {
-            Some((top_level_field(path)?.to_owned(), kind.family()))
-                .filter(|_| *kind != FieldKind::List)
+            (*kind != FieldKind::List).then_some((top_level_field(path)?.to_owned(), kind.family()))
         };
         declared.kinds = declared.kinds.iter().filter_map(top_level).collect();
         Ok(Some(Self { partitions, metadata, fields_key, declared }))

@@ -4,6 +4,7 @@ use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::gather::Gather;
 use aspen_core::request::sql::SqlStatement;
 use aspen_core::request::{EncodedRequest, Request, RequestError};
 use aspen_core::runtime::memory::{MemoryAccount, RequestMemory};
@@ -152,7 +153,7 @@ fn wrap(contents: Vec<EncodedRequest>) -> Vec<ClientRequest> {
 fn is_query(request: &ClientRequest) -> bool {
     use ClientRequest::{Encoded, Scan, Sql, SqlAllShards};
     matches!(request, Scan { .. } | Sql { .. } | SqlAllShards { .. })
-        || matches!(request, Encoded(content) if content.id() == SqlStatement::SPEC.id)
+        || matches!(request, Encoded(content) if [SqlStatement::SPEC.id, Gather::SPEC.id].contains(&content.id()))
 }
 
 /// Sends the responses of a mixed batch as its parts finish. The parts keep running while the

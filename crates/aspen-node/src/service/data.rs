@@ -6,6 +6,7 @@ pub(crate) mod checks;
 pub(crate) mod closed_shard;
 pub(crate) mod contended_writes;
 pub(crate) mod damage;
+pub(crate) mod gather;
 pub(crate) mod keep_alives;
 pub(crate) mod owners;
 

@@ -12,6 +12,7 @@ use aspen_core::request::credentials::{
 use aspen_core::request::etcd::{
     CreateEtcdKeyspace, DefragmentEtcd, GetEtcdAlarms, HasEtcdKeyspace, ProposeEtcd, SwapEtcdAuth,
 };
+use aspen_core::request::gather::Gather;
 use aspen_core::request::growth::{GetGrowth, GetLatencies, GetSpace, SetGrowth};
 use aspen_core::request::health::{GetAilments, GetLeader, GetTime};
 use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
@@ -120,6 +121,7 @@ handlers! {
     ValidateNow => unlogged_reads::validate_now [writes.contention],
     RenewLocks => renewed_locks::renew [writes.cross_shard.renewed_locks],
     EndTransactions => end_lists::end_transactions [writes],
+    Gather => super::data::gather::answer,
     GetTime => client_clocks::time,
 }
 

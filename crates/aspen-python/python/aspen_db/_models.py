@@ -92,7 +92,8 @@ def require_preserved(written: Any, read: Any, annotation: Any) -> None:
             raise ValueError(f"{mistake}; tell them apart with a Literal field")
         if is_pydantic(type(read)):
             _require_fields_read(written, read)
-        types = _field_types(type(read))
+        kind: type = type(read)
+        types = _field_types(kind)
         parts = [
             (getattr(written, it, None), getattr(read, it, None), types.get(it)) for it in names
         ]

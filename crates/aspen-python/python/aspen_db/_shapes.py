@@ -133,7 +133,7 @@ class Description:
                 item = _Field(Any, {}, outer.owner, lambda it: outer.dump([it])[0])
                 rest += [item._replace(annotation=it) for it in arguments or [Any]]
         for fields in named.values():
-            member = dict(fields[0].member, shape=self._add(fields))
+            member: dict[str, Any] = dict(fields[0].member, shape=self._add(fields))
             # Which class of a union reads a document is unknown, and so is the default.
             if len(fields) < len(kinds) or any(it.member != fields[0].member for it in fields):
                 member["fallback"] = member["fallback"] | {"missing": "null"}

@@ -121,12 +121,8 @@ impl Reader {
     /// Reads a page.
     pub(crate) async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
         request.validate()?;
-        self.replica.check_storage()?;
         let consistency = request.effective_consistency();
-        let mut needed = NeededRounds::default();
-        needed.add(consistency, self.replica.state.revision());
-        self.run_rounds(needed).await.of(consistency)?;
-        self.refuse_stuck_keys(consistency)?;
+        self.admit_range_read(consistency).await?;
         if !respects_locks(consistency) {
             return self.scan_at(request, past(consistency)).await;
         }
@@ -139,6 +135,20 @@ impl Reader {
             }
         }
         Err(compacted_meanwhile())
+    }
+
+    /// Returns the revision at which a linearizable scan of a range would read.
+    pub(crate) async fn clean_revision(&self, range: &KeyRange) -> Result<Revision, ReadError> {
+        self.admit_range_read(Consistency::Linearizable).await?;
+        clean_range(&self.replica, range).await
+    }
+
+    async fn admit_range_read(&self, consistency: Consistency) -> Result<(), ReadError> {
+        self.replica.check_storage()?;
+        let mut needed = NeededRounds::default();
+        needed.add(consistency, self.replica.state.revision());
+        self.run_rounds(needed).await.of(consistency)?;
+        self.refuse_stuck_keys(consistency)
     }
 
     fn refuse_stuck_keys(&self, consistency: Consistency) -> Result<(), ReadError> {

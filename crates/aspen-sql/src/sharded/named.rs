@@ -15,6 +15,7 @@ mod ordered_search;
 mod partial_search;
 mod plan;
 mod resolve;
+mod reuse;
 mod sorted_rows;
 mod table;
 
@@ -28,6 +29,7 @@ use aspen_core::{
 use futures_util::future::try_join_all;
 
 pub(super) use self::resolve::NamedTables;
+pub(super) use self::reuse::KeptTable;
 use super::super::run::answer;
 use super::pages::READ_AHEAD_BYTES;
 use super::session::{Failure, QuerySession};

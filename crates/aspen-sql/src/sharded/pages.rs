@@ -119,7 +119,11 @@ impl ShardVersions {
             if self.is_last {
                 return Ok(None);
             }
-            let page = self.pages.blocking_recv().ok_or_else(|| session.unanswered())??;
+            let page = match session.stop.is_inline {
+                true => self.pages.try_recv().ok(),
+                false => self.pages.blocking_recv(),
+            };
+            let page = page.ok_or_else(|| session.unanswered())??;
             self.versions = page.versions.into_iter();
             self.is_last = page.is_last;
         }

@@ -88,6 +88,11 @@ impl QuerySession {
         })
     }
 
+    /// Makes the query read a snapshot that was taken for it.
+    pub(super) fn read_at(&self, snapshot: ConsistentCut) {
+        self.snapshot.get_or_init(|| snapshot);
+    }
+
     /// The owners of a range, and the revision at which each is read.
     pub(super) fn revisions(&self, range: &KeyRange) -> Result<Vec<(ShardId, Revision)>, Failure> {
         let cut = match self.snapshot.get() {
@@ -134,6 +139,9 @@ impl QuerySession {
         &self,
         work: impl Future<Output = Result<T, SqlError>> + Send + 'static,
     ) -> Result<T, Failure> {
+        if self.stop.is_inline {
+            return Ok(work.now_or_never().ok_or_else(|| self.unanswered())??);
+        }
         let (answer, answered) = oneshot::channel();
         self.start(async move {
             // The query may have ended meanwhile.
@@ -147,7 +155,7 @@ impl QuerySession {
     /// switch of threads takes longer than a read from a local cache.
     pub(super) fn start(&self, work: impl Future<Output = ()> + Send + 'static) {
         let mut work = work.boxed();
-        if !self.stop.is_due() && (&mut work).now_or_never().is_none() {
+        if !self.stop.is_due() && (&mut work).now_or_never().is_none() && !self.stop.is_inline {
             let stop = self.stop.clone();
             runtime::spawn(async move { stop.unless_due(work).await });
         }

@@ -8,10 +8,12 @@ use aspen_core::{InvalidRequest, SqlError, SqlRequest, SqlRow, SqlRows, SqlValue
 
 use super::super::errors::store_error;
 use super::super::permits::closed;
-use super::super::run::{NextRow, compile, with_rows};
+use super::super::run::{GuardedConnection, NextRow, compile};
 use super::super::stop::StopSignal;
+use super::kept::{KeptConnections, RunLength};
 use super::named::{NamedTables, OpenNamed};
 use super::session::{QuerySession, Scope};
+use super::slot::Slot;
 use super::streaming::PageCaller;
 use super::text::QueryText;
 use super::{ShardedSql, one_shard};
@@ -35,10 +37,13 @@ impl ShardedSql {
     #[doc(hidden)]
     pub async fn access_of(&self, request: SqlRequest) -> Result<QueryAccess, SqlError> {
         request.validate()?;
+        if self.kept.has(&request.query, |kept| !kept.tables.is_empty()) {
+            return Ok(QueryAccess::Tables);
+        }
         let limit_ms = request.timeout_ms;
         let work = move |stop: &StopSignal| {
             super::run(&one_shard::empty(), &request, stop, Scope::AllKeys, |session, _| {
-                let mut connection = super::open(session, true).map_err(store_error)?;
+                let mut connection = super::open(&Slot::new(session), true).map_err(store_error)?;
                 Ok(match compile(&mut connection, &request.query, stop)?.err() {
                     Some(error) if error.missing_table().is_some() => QueryAccess::Tables,
                     None if session.searches_keys.load(Ordering::Relaxed) => QueryAccess::KeySearch,
@@ -52,14 +57,19 @@ impl ShardedSql {
 
 pub(super) struct StatementRun<'a> {
     statement: &'a SqlStatement,
-    /// The request for the current page.
+    kept: &'a KeptConnections,
+    /// The request for the current page. A run on its caller's thread has none.
     pub(super) caller: Option<PageCaller>,
     has_paused: bool,
 }
 
 impl<'a> StatementRun<'a> {
-    pub(super) fn new(statement: &'a SqlStatement, caller: PageCaller) -> Self {
-        Self { statement, caller: Some(caller), has_paused: false }
+    pub(super) fn new(
+        statement: &'a SqlStatement,
+        kept: &'a KeptConnections,
+        caller: Option<PageCaller>,
+    ) -> Self {
+        Self { statement, kept, caller, has_paused: false }
     }
 
     /// Sends every page but the last, and returns that.
@@ -82,23 +92,41 @@ impl<'a> StatementRun<'a> {
         let mut may_widen = position.is_none();
         let added = position.as_ref().map_or(&[][..], |position| &position.added_columns[..]);
         let mut tables = NamedTables::new(session, has_shard_column, &request.query, text);
-        tables.resolve(open, added)?;
+        let settings = (has_shard_column, session.pushdown);
+        let kept = added.is_empty().then(|| self.kept.take(&request.query, settings)).flatten();
+        let was_slow = kept.as_ref().is_some_and(|kept| kept.length == RunLength::AlwaysLong);
+        let mut reused = kept.map(|kept| tables.reuse(kept, open)).transpose()?.flatten();
+        if reused.is_none() {
+            tables.resolve(open, added)?;
+        }
         loop {
-            let rewritten = tables.rewritten()?;
+            let rewritten = if reused.is_some() { None } else { tables.rewritten()? };
             let query = rewritten.as_ref().map_or(&request.query, |it| &it.query);
-            let (connection, stop) = (tables.connect()?, &session.stop);
-            let mut sent = SentRows::default();
-            let last = with_rows(connection, query, parameters, stop, |columns, next| {
+            let connect = || GuardedConnection::new(tables.connect()?);
+            let (mut connection, stop) = (reused.take().map_or_else(connect, Ok)?, &session.stop);
+            let (mut sent, mut is_compiled) = (SentRows::default(), false);
+            let last = connection.with_rows(query, parameters, stop, |columns, next| {
+                is_compiled = true;
                 let columns = rewritten.as_ref().map_or(&columns, |it| &it.columns);
                 self.send_pages(&tables, columns, next, &mut sent, may_widen)
             });
-            if !matches!(last, Ok(None)) {
-                tables.log_if_slow(sent.count);
+            let Some(last) = last.transpose() else {
+                may_widen = false;
+                continue;
+            };
+            tables.log_if_slow(sent.count);
+            let length = match &last {
+                _ if was_slow || stop.is_inline && stop.is_due() => RunLength::AlwaysLong,
+                Ok(_) if tables.were_few_rows(sent.count) => RunLength::Short,
+                _ => RunLength::Long,
+            };
+            if is_compiled && rewritten.is_none() {
+                tables
+                    .into_kept(connection, length)
+                    .into_iter()
+                    .for_each(|it| self.kept.insert(it));
             }
-            if let Some(last) = last? {
-                return Ok(last);
-            }
-            may_widen = false;
+            return last;
         }
     }
 
@@ -118,7 +146,10 @@ impl<'a> StatementRun<'a> {
         }
         let mut pending = next_row()?;
         loop {
-            let rows_max = self.caller.as_ref().ok_or_else(closed)?.rows_max;
+            let rows_max = match &self.caller {
+                None if self.has_paused => return Err(closed()),
+                caller => caller.as_ref().map_or(self.statement.request.rows_max, |it| it.rows_max),
+            };
             let mut rows = SqlRows::new(revision, columns.to_vec(), rows_max)?;
             while rows.has_room()
                 && let Some(row) = pending.take_if(|row| !(is_paged && rows.overflows(row)))

@@ -85,15 +85,23 @@ impl ShardedSql {
     ) -> Result<SqlPage, SqlError> {
         statement.validate()?;
         require_threads()?;
+        let mut snapshot = self.snapshot_if_short(&*shards, statement).await?;
+        if let Some(page) =
+            snapshot.clone().and_then(|it| self.run_inline(&shards, statement, it, &open))
+        {
+            return Ok(page);
+        }
+        let kept = self.kept.0.clone();
         let signal = StopSignal::after(Duration::from_millis(statement.request.timeout_ms));
         let (stop, mut owned) = (signal.0.clone(), statement.clone());
         if owned.position.is_some() {
             // A stale query would choose its own revisions.
             owned.request.consistency = Consistency::Linearizable;
         }
-        let work = move |caller: PageCaller| {
-            let mut run = StatementRun::new(&owned, caller);
+        let mut work = move |caller: PageCaller| {
+            let mut run = StatementRun::new(&owned, &kept, Some(caller));
             let attempt = |session: &Arc<QuerySession>, has_shard_column| {
+                snapshot.take().into_iter().for_each(|snapshot| session.read_at(snapshot));
                 run.attempt(session, has_shard_column, &open)
             };
             let last = super::run(&shards, &owned.request, &stop, Scope::FirstRange, attempt);

@@ -9,12 +9,13 @@ use rusqlite::Connection;
 use super::cursor::ShardCursor;
 use super::plan::{self, Table};
 use super::session::QuerySession;
+use super::slot::Slot;
 use crate::vtab::{self, IndexInfo, TableCursor, VirtualTable};
 
 /// Adds the tables to a connection. They are told whether the query uses columns.
 pub(super) fn register(
     connection: &Connection,
-    session: &Arc<QuerySession>,
+    session: &Slot<QuerySession>,
     uses_columns: &Arc<AtomicBool>,
     has_shard_column: bool,
 ) -> rusqlite::Result<()> {
@@ -29,7 +30,7 @@ pub(super) fn register(
 /// A table over all shards.
 struct ShardTable {
     table: Table,
-    session: Arc<QuerySession>,
+    session: Slot<QuerySession>,
     uses_columns: Arc<AtomicBool>,
     has_shard_column: bool,
 }
@@ -41,10 +42,10 @@ impl VirtualTable for ShardTable {
 
     fn plan(&self, info: &mut IndexInfo<'_>) -> rusqlite::Result<()> {
         let uses_columns = self.uses_columns.load(Ordering::Relaxed);
-        plan::choose(self.table, info, &self.session, uses_columns)
+        plan::choose(self.table, info, &*self.session.get()?, uses_columns)
     }
 
     fn open(&self) -> rusqlite::Result<Box<dyn TableCursor>> {
-        Ok(Box::new(ShardCursor::new(self.table, self.session.clone())))
+        Ok(Box::new(ShardCursor::new(self.table, self.session.get()?)))
     }
 }

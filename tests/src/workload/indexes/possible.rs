@@ -11,7 +11,11 @@ use crate::workload::write_outcome::WriteOutcome;
 /// The possible states of each record; `None` stands for no record. Each record has one writer,
 /// which writes sequentially.
 #[derive(Default)]
-pub(super) struct Possible(Mutex<BTreeMap<u64, Vec<Option<Item>>>>);
+pub(super) struct Possible {
+    records: Mutex<BTreeMap<u64, Vec<Option<Item>>>>,
+    /// Inserts of unknown outcome.
+    inserts: Mutex<Vec<(u64, Item)>>,
+}
 
 impl Possible {
     /// Records the outcome of a write. One of unknown outcome may take effect until another write
@@ -23,7 +27,7 @@ impl Possible {
         has_changed: bool,
         outcome: WriteOutcome,
     ) {
-        let mut records = self.0.lock();
+        let mut records = self.records.lock();
         let possible = records.entry(id).or_insert_with(|| vec![None]);
         match outcome {
             WriteOutcome::NotApplied => return,
@@ -33,14 +37,21 @@ impl Possible {
         possible.push(written);
     }
 
+    /// Records an insert of unknown outcome. It has read nothing, so like a plain put it may take
+    /// effect after later writes.
+    pub(super) fn may_be_inserted(&self, id: u64, item: Item) {
+        self.inserts.lock().push((id, item));
+    }
+
     /// Checks the state of a record that its writer found, or the final check.
     pub(super) fn judge(&self, id: u64, found: Option<&Item>) -> Result<(), Violation> {
-        let records = self.0.lock();
+        let records = self.records.lock();
         let is_possible = match records.get(&id) {
             Some(possible) => possible.iter().any(|it| it.as_ref() == found),
             None => found.is_none(),
         };
-        match is_possible {
+        let is_inserted = |(at, item): &(u64, Item)| (*at, Some(item)) == (id, found);
+        match is_possible || self.inserts.lock().iter().any(is_inserted) {
             true => Ok(()),
             false => {
                 let detail = format!("{id} is {found:?}, not of {:?}", records.get(&id));
@@ -51,7 +62,7 @@ impl Possible {
 
     /// Checks all records at the end.
     pub(super) fn check(&self, found: &BTreeMap<u64, Item>) -> Result<(), Violation> {
-        let written: Vec<u64> = self.0.lock().keys().copied().collect();
+        let written: Vec<u64> = self.records.lock().keys().copied().collect();
         let mut ids = written.into_iter().chain(found.keys().copied());
         ids.try_for_each(|id| self.judge(id, found.get(&id)))
     }

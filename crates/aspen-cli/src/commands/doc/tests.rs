@@ -19,7 +19,9 @@ async fn ended(store: &Arc<MemoryStore>, line: &[&str]) -> (String, Result<(), C
         Command::Index(command) => Box::pin(index::run(store, space, command, &mut output)).await,
         Command::Explain(args) => Box::pin(index::explain(store, space, args, &mut output)).await,
         Command::Export(args) => Box::pin(export::run(&store, space, args, &mut output)).await,
-        Command::Import(args) => Box::pin(import::run(store, None, space, args, &mut output)).await,
+        Command::Import(args) => {
+            Box::pin(import::run(store, None, space, *args, &mut output)).await
+        }
         other => panic!("{other:?} is of no use here"),
     };
     (sink.text(), result)

@@ -28,7 +28,7 @@ async fn import_into(
         output = output.with_remarks(Box::new(sink.clone()));
     }
     let cluster = Some(ClusterId::new([cluster; 16]));
-    let result = run(store.clone(), cluster, &Default::default(), args, &mut output).await;
+    let result = run(store.clone(), cluster, &Default::default(), *args, &mut output).await;
     result.map(|()| sink.text()).map_err(|error| error.to_string())
 }
 

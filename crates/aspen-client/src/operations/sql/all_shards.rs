@@ -6,8 +6,8 @@ use std::time::Duration;
 use aspen_core::request::sql::{SqlPage, SqlStatement};
 use aspen_core::request::{EncodedRequest, decode_response};
 use aspen_core::{
-    ClientRequest, ClientResponse, GroupId, InvalidRequest, ReadError, SqlError, SqlReply,
-    SqlRequest,
+    ClientRequest, ClientResponse, Consistency, GroupId, InvalidRequest, ReadError, SqlError,
+    SqlReply, SqlRequest,
 };
 use aspen_net::{CallError, PeerAddress};
 
@@ -23,6 +23,7 @@ pub(super) struct AllShardsCall<'a> {
     shared: &'a Arc<Shared>,
     attempts: Attempts<'a>,
     request: SqlRequest,
+    preferred: Option<Arc<PeerAddress>>,
 }
 
 impl<'a> AllShardsCall<'a> {
@@ -30,7 +31,14 @@ impl<'a> AllShardsCall<'a> {
         let running = Duration::from_millis(request.timeout_ms);
         let deadline = Deadline::after(running + shared.options.request_timeout());
         let attempts = Attempts::new(shared, GroupId::META, Affinity::Any, deadline);
-        Self { shared, attempts, request }
+        Self { shared, attempts, request, preferred: None }
+    }
+
+    /// Asks the leader of the only shard that the query reads first, since it reads locally.
+    pub(super) fn near(mut self, group: Option<GroupId>) -> Self {
+        let group = group.filter(|_| self.request.consistency != Consistency::Stale);
+        self.preferred = group.and_then(|group| self.shared.routes.healthy_leader(group));
+        self
     }
 
     /// Retries until a node gives a final answer or the deadline passes.
@@ -54,7 +62,8 @@ impl<'a> AllShardsCall<'a> {
         mut statement: SqlStatement,
     ) -> Result<Option<SqlPage>, SqlError> {
         let paused_on = statement.position.as_mut().and_then(|position| position.node.take());
-        let mut preferred = paused_on.and_then(|node| self.shared.routes.reachable(node));
+        let mut preferred =
+            paused_on.and_then(|node| self.shared.routes.reachable(node)).or(self.preferred.take());
         let request = EncodedRequest::new(&statement).map_err(read_error)?;
         loop {
             let peer = match preferred.take().filter(|_| !self.shared.is_closed()) {

@@ -56,14 +56,20 @@ impl SqlParameters {
     }
 
     pub(crate) fn validate(&self) -> Result<(), InvalidRequest> {
-        let bytes: usize = match self {
+        let bytes = self.len_bytes();
+        InvalidRequest::check_limit("SQL_PARAMETERS_MAX", SQL_PARAMETERS_MAX, self.len())?;
+        InvalidRequest::check_limit("SQL_PARAMETER_BYTES_MAX", SQL_PARAMETER_BYTES_MAX, bytes)
+    }
+
+    /// Returns the size of the names and values.
+    #[doc(hidden)]
+    pub fn len_bytes(&self) -> usize {
+        match self {
             Self::Positional(values) => values.iter().map(SqlValue::len_bytes).sum(),
             Self::Named(pairs) => {
                 pairs.iter().map(|(name, value)| name.len() + value.len_bytes()).sum()
             }
-        };
-        InvalidRequest::check_limit("SQL_PARAMETERS_MAX", SQL_PARAMETERS_MAX, self.len())?;
-        InvalidRequest::check_limit("SQL_PARAMETER_BYTES_MAX", SQL_PARAMETER_BYTES_MAX, bytes)
+        }
     }
 }
 

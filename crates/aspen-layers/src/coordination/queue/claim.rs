@@ -14,11 +14,10 @@ use super::{Queue, keys};
 use crate::coordination::CoordinationError;
 use crate::coordination::coordinator::milliseconds;
 
-/// After conflicts, a consumer chooses at random from up to this many of the oldest messages. More
-/// conflict less, and mix up the order more.
-const CANDIDATES_MAX: u32 = 32;
+/// A conflict shows that another consumer has got on, so a claim pauses only after this many.
+const PROMPT_RETRIES: u32 = 4;
 
-/// Pauses after a conflict, in milliseconds: as long as another consumer's transaction takes.
+/// Those pauses, in milliseconds: as long as another consumer's transaction takes.
 const CLAIM_BACKOFF_MS: std::ops::Range<u64> = 2..100;
 
 /// The outcome of an attempt to claim a message.
@@ -34,8 +33,9 @@ impl Queue {
     #[boxed]
     pub(super) async fn claim(&self) -> Result<ClaimOutcome, CoordinationError> {
         let mut backoff = Backoff::new(CLAIM_BACKOFF_MS.start, CLAIM_BACKOFF_MS.end);
-        let mut candidates = 1;
+        let (local, mut conflicts) = (self.local(), 0);
         loop {
+            let candidates = local.candidates();
             if let Some(mut scan) = self.search(candidates).await? {
                 if scan.available.is_empty() {
                     return Ok(ClaimOutcome::Empty(scan));
@@ -43,13 +43,17 @@ impl Queue {
                 let choices = scan.available.len().min(candidates as usize);
                 let chosen = scan.available.swap_remove(runtime::random_u64() as usize % choices);
                 if chosen.attempts < self.options.attempts_max {
-                    if let Some(message) = self.deliver(&chosen, scan.revision).await? {
+                    if let Some(message) = self.deliver(&chosen, &scan).await? {
                         return Ok(ClaimOutcome::Message(Box::new(message)));
                     }
                 } else if self.make_dead_letter(&chosen).await? {
                     continue;
                 }
-                candidates = (candidates * 2).min(CANDIDATES_MAX);
+                local.note_conflict();
+                conflicts += 1;
+                if conflicts < PROMPT_RETRIES {
+                    continue;
+                }
             }
             runtime::sleep(backoff.pause()).await;
         }
@@ -59,10 +63,14 @@ impl Queue {
     async fn deliver(
         &self,
         message: &StoredMessage,
-        revision: Revision,
+        scan: &QueueScan,
     ) -> Result<Option<Message>, CoordinationError> {
         let keyspace = &self.keyspace;
-        let Some(body) = readable(self.body_of(message, revision).await)? else { return Ok(None) };
+        let body = match scan.gathered.value(&keyspace.body_key(message)) {
+            Some(Some(body)) => Ok(body.value.clone()),
+            _ => self.body_of(message, scan.revision).await,
+        };
+        let Some(body) = readable(body)? else { return Ok(None) };
         let (id, claim, version) = match message.id() {
             Some(id) if keyspace.kind_of(&message.entry.key) == Some(keys::IN_FLIGHT) => {
                 (id, if_unchanged(message), message.entry.version)

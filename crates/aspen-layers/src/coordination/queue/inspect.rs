@@ -105,9 +105,9 @@ impl Queue {
     /// # Errors
     /// If a read fails.
     pub async fn peek_delayed(&self, limit: u32) -> Result<Vec<WaitingMessage>, CoordinationError> {
-        let read = |revision| async move {
+        let read = |revision: Revision| async move {
             let delayed = self.keyspace.due_after(self.keyspace.now_ms());
-            self.describe(self.messages(delayed, limit, revision).await?, revision).await
+            self.describe(self.messages(delayed, limit, &revision.into()).await?, revision).await
         };
         self.at_one_revision(read).await
     }
@@ -200,8 +200,10 @@ impl Queue {
     }
 
     async fn abandoned(&self, revision: Revision) -> Result<Vec<StoredMessage>, ReadError> {
-        let in_flight = self.messages(self.keyspace.range(&[keys::IN_FLIGHT]), u32::MAX, revision);
-        self.unclaimed(in_flight.await?, revision).await
+        let (range, pages) = (self.keyspace.range(&[keys::IN_FLIGHT]), revision.into());
+        let in_flight = self.messages(range, u32::MAX, &pages).await?;
+        let oldest = in_flight.first().map_or(revision, |oldest| oldest.revision);
+        self.unclaimed(in_flight, super::MessageId::new(oldest), &pages).await
     }
 
     #[boxed]
@@ -211,11 +213,12 @@ impl Queue {
         limit: u32,
     ) -> Result<Vec<WaitingMessage>, ReadError> {
         let (keyspace, now_ms) = (&self.keyspace, self.keyspace.now_ms());
+        let pages = revision.into();
         let (mut messages, ready, batched, mut due) = futures_util::try_join!(
             self.abandoned(revision),
-            self.messages(keyspace.range(&[keys::READY]), limit, revision),
-            self.messages(keyspace.due_by(0), limit, revision),
-            self.messages(keyspace.due_after(0), limit, revision),
+            self.messages(keyspace.range(&[keys::READY]), limit, &pages),
+            self.messages(keyspace.due_by(0), limit, &pages),
+            self.messages(keyspace.due_after(0), limit, &pages),
         )?;
         due.retain(|message| message.due_ms() <= now_ms);
         messages.extend(in_delivery_order(ready, batched, due));

@@ -17,6 +17,13 @@ const QUEUE_HEADS_MAX: usize = 4_096;
 /// A turn that is not renewed ends, so a future that nobody polls cannot block the others for long.
 const WATCH_TURN_TTL: Duration = RESCAN_INTERVAL.saturating_add(Duration::from_secs(1));
 
+/// After conflicts, a consumer chooses at random from up to this many of the oldest messages. More
+/// conflict less, and mix up the order more.
+const CANDIDATES_MAX: u32 = 64;
+
+/// The choice halves whenever this time passes without a conflict.
+const CANDIDATES_HALF_LIFE: Duration = Duration::from_millis(100);
+
 #[derive(Default)]
 pub(in crate::coordination) struct LocalQueues(Mutex<BTreeMap<Key, Arc<LocalQueue>>>);
 
@@ -35,6 +42,8 @@ pub(super) struct LocalQueue {
     pub(super) head: Mutex<Option<QueueHead>>,
     /// How long the watcher leaves a new message to other processes.
     pub(super) hold_off: Mutex<Duration>,
+    /// The number of candidates after the last conflict, and its time.
+    last_conflict: Mutex<Option<(u32, Instant)>>,
     /// The end of the current turn, which also identifies it.
     turn_ends: Mutex<Option<Instant>>,
     turn_released: Notify,
@@ -47,6 +56,18 @@ pub(super) struct WatchTurn<'a> {
 }
 
 impl LocalQueue {
+    /// Returns from how many of the oldest messages a consumer chooses.
+    pub(super) fn candidates(&self) -> u32 {
+        let Some((candidates, time)) = *self.last_conflict.lock() else { return 1 };
+        let halvings = runtime::elapsed(time).div_duration_f32(CANDIDATES_HALF_LIFE) as u32;
+        candidates.unbounded_shr(halvings).max(1)
+    }
+
+    pub(super) fn note_conflict(&self) {
+        let candidates = (2 * self.candidates()).min(CANDIDATES_MAX);
+        *self.last_conflict.lock() = Some((candidates, runtime::now()));
+    }
+
     /// Takes the turn, or returns when the current one ends.
     pub(super) fn try_turn(&self) -> Result<WatchTurn<'_>, Instant> {
         let (mut current, now) = (self.turn_ends.lock(), runtime::now());

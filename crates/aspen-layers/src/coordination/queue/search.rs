@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
-    Consistency, KeyRange, ReadError, Revision, SCAN_RESULTS_MAX, ScanPage, ScanRequest,
+    Consistency, GatherRequest, GatherScan, Gathered, KeyRange, KeyValue, Pointer, ReadError,
+    Revision, SCAN_RESULTS_MAX, ScanRequest, Targets,
 };
 use futures_util::future::try_join4;
+use parking_lot::Mutex;
 
 use super::head::QueueHead;
 use super::stored::{StoredMessage, in_delivery_order};
@@ -31,6 +33,20 @@ pub(super) struct QueueScan {
     pub(super) is_full: bool,
     /// The time of the next scan from the start.
     pub(super) rescan_at: Instant,
+    /// What came with the search, such as the first bodies.
+    pub(super) gathered: Gathered,
+}
+
+/// The pages that came with a search's first request, and their revision.
+pub(super) struct SearchPages {
+    pub(super) revision: Revision,
+    gathered: Mutex<Gathered>,
+}
+
+impl From<Revision> for SearchPages {
+    fn from(revision: Revision) -> Self {
+        Self { revision, gathered: Mutex::default() }
+    }
 }
 
 impl Queue {
@@ -41,20 +57,17 @@ impl Queue {
         candidates: u32,
     ) -> Result<Option<QueueScan>, CoordinationError> {
         let keyspace = &self.keyspace;
-        let (head, ScanPage { entries, revision, .. }) = self.in_flight().await?;
+        let (head, entries, pages) = self.in_flight(candidates).await?;
+        let (revision, [ready, batched, due]) = (pages.revision, self.waiting(&head, candidates));
         let in_flight: Vec<_> =
             entries.into_iter().filter_map(|entry| keyspace.stored_message(entry)).collect();
         let oldest = in_flight.first().and_then(StoredMessage::id);
         let is_full = in_flight.len() >= QUEUE_IN_FLIGHT_MAX;
         let reads = try_join4(
-            self.unclaimed(in_flight, revision),
-            self.messages(keyspace.messages_from(keys::READY, head.ready), candidates, revision),
-            self.messages(keyspace.batched_from(head.batched), candidates, revision),
-            self.messages(
-                keyspace.due_after(head.due_after_ms),
-                candidates.max(LOOKAHEAD),
-                revision,
-            ),
+            self.unclaimed(in_flight, head.in_flight, &pages),
+            self.messages(ready.range, ready.limit, &pages),
+            self.messages(batched.range, batched.limit, &pages),
+            self.messages(due.range, due.limit, &pages),
         );
         let Some((mut available, ready, batched, mut due)) = readable(reads.await)? else {
             return Ok(None);
@@ -81,23 +94,67 @@ impl Queue {
                 return Ok(None);
             }
         }
-        Ok(Some(QueueScan { revision, available, delayed, is_full, rescan_at: head.expires }))
+        let (rescan_at, gathered) = (head.expires, pages.gathered.into_inner());
+        Ok(Some(QueueScan { revision, available, delayed, is_full, rescan_at, gathered }))
+    }
+
+    /// Returns the scans for ready, batched and delayed messages, with the bodies of the first two.
+    fn waiting(&self, head: &QueueHead, candidates: u32) -> [GatherScan; 3] {
+        let keyspace = &self.keyspace;
+        let with_bodies = |range, kind| {
+            let after_bytes = u32::try_from(keyspace.prefix_len() + 1).unwrap_or(u32::MAX);
+            let pointer = Pointer::InKey { after_bytes, after_elements: 0 };
+            let targets =
+                Targets { prefix: keyspace.range(&[kind]).start, pointer, limit: candidates };
+            GatherScan { targets: Some(targets), ..GatherScan::new(range, candidates) }
+        };
+        [
+            with_bodies(keyspace.messages_from(keys::READY, head.ready), keys::BODY),
+            with_bodies(keyspace.batched_from(head.batched), keys::SCHEDULED_BODY),
+            GatherScan::new(keyspace.due_after(head.due_after_ms), candidates.max(LOOKAHEAD)),
+        ]
+    }
+
+    /// Reads the messages in flight, and in the same request what the search needs next.
+    async fn gather(
+        &self,
+        in_flight: KeyRange,
+        head: &QueueHead,
+        candidates: u32,
+    ) -> Result<(Vec<KeyValue>, SearchPages), CoordinationError> {
+        let (keyspace, first) = (&self.keyspace, GatherScan::new(in_flight, SCAN_RESULTS_MAX));
+        let claims = keyspace.messages_from(keys::CLAIM, head.in_flight);
+        let mut scans = vec![first.clone(), GatherScan::new(claims, SCAN_RESULTS_MAX)];
+        scans.extend(self.waiting(head, candidates));
+        let request = GatherRequest { within: keyspace.range(&[]), keys: Vec::new(), scans };
+        if let Some(reply) = keyspace.retry(|| keyspace.store().gather(&request, None)).await? {
+            let mut pages = SearchPages::from(reply.revision);
+            pages.gathered.get_mut().add(request.scans, reply);
+            let page = pages.gathered.get_mut().take_page(&first.at(pages.revision));
+            if let Some(page) = page.filter(|page| page.cursor.is_none()) {
+                return Ok((page.entries, pages));
+            }
+        }
+        let page =
+            keyspace.scan(ScanRequest { limit: first.limit, ..ScanRequest::new(first.range) });
+        page.await.map(|page| (page.entries, page.revision.into()))
     }
 
     /// Reads the messages in flight, and returns them with a head that is still valid.
-    async fn in_flight(&self) -> Result<(QueueHead, ScanPage), CoordinationError> {
+    async fn in_flight(
+        &self,
+        candidates: u32,
+    ) -> Result<(QueueHead, Vec<KeyValue>, SearchPages), CoordinationError> {
         let mark = self.keyspace.revival_mark();
         let mut known = self.local().head.lock().filter(|head| runtime::now() < head.expires);
         loop {
             let head = known.unwrap_or_else(QueueHead::start);
             let mut range = self.keyspace.messages_from(keys::IN_FLIGHT, head.in_flight);
             range.end = Some(mark.successor());
-            let request = ScanRequest { limit: SCAN_RESULTS_MAX, ..ScanRequest::new(range) };
-            let mut page = self.keyspace.scan(request).await?;
-            let revival =
-                page.entries.pop_if(|last| last.key == mark).map(|mark| mark.mod_revision);
+            let (mut entries, pages) = self.gather(range, &head, candidates).await?;
+            let revival = entries.pop_if(|last| last.key == mark).map(|mark| mark.mod_revision);
             if known.is_none() || revival == head.revival {
-                return Ok((QueueHead { revival, ..head }, page));
+                return Ok((QueueHead { revival, ..head }, entries, pages));
             }
             known = None;
         }
@@ -111,15 +168,16 @@ impl Queue {
         Ok(entry.is_some_and(|entry| self.keyspace.message_of(&entry.key).is_some()))
     }
 
-    /// Keeps the messages that have timed out or were given back.
+    /// Keeps the messages that have timed out or were given back. None is older than `oldest`.
     pub(super) async fn unclaimed(
         &self,
         mut in_flight: Vec<StoredMessage>,
-        revision: Revision,
+        oldest: MessageId,
+        pages: &SearchPages,
     ) -> Result<Vec<StoredMessage>, ReadError> {
-        if let Some(oldest) = in_flight.first().and_then(StoredMessage::id) {
+        if !in_flight.is_empty() {
             let claims = self.keyspace.messages_from(keys::CLAIM, oldest);
-            let claims = self.messages(claims, SCAN_RESULTS_MAX, revision).await?;
+            let claims = self.messages(claims, SCAN_RESULTS_MAX, pages).await?;
             let claimed: BTreeSet<_> = claims.iter().map(|claim| claim.revision).collect();
             in_flight.retain(|message| !claimed.contains(&message.revision));
         }
@@ -131,16 +189,20 @@ impl Queue {
         &self,
         mut range: KeyRange,
         mut limit: u32,
-        revision: Revision,
+        pages: &SearchPages,
     ) -> Result<Vec<StoredMessage>, ReadError> {
-        let (mut messages, consistency) = (Vec::new(), Consistency::AtRevision(revision));
+        let (mut messages, consistency) = (Vec::new(), Consistency::AtRevision(pages.revision));
         while limit > 0 {
             let request = ScanRequest {
                 limit: limit.min(SCAN_RESULTS_MAX),
                 consistency,
                 ..ScanRequest::new(range.clone())
             };
-            let page = self.keyspace.store().scan(request).await?;
+            let gathered = pages.gathered.lock().take_page(&request);
+            let page = match gathered {
+                Some(page) => page,
+                None => self.keyspace.store().scan(request).await?,
+            };
             let next = page
                 .entries
                 .last()

@@ -130,6 +130,11 @@ impl Collection {
         Ok(self.opened().records.snapshot().await?)
     }
 
+    /// Like [`Collection::snapshot`], but the first read takes it. That saves a query a request.
+    pub fn latest(&self) -> crate::index::Reader {
+        self.opened().records.latest()
+    }
+
     /// Returns the options as last seen by this handle.
     pub fn options(&self) -> CollectionOptions {
         self.opened().metadata.options.clone()

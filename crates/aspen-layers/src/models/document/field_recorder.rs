@@ -45,21 +45,14 @@ impl FieldRecorder {
         committed.as_ref().is_some_and(|list| list.names().iter().any(|name| name == field))
     }
 
-    /// Makes no request unless a field is new to this handle.
-    pub(super) async fn record(
-        &self,
-        database: &Database,
-        writes: &[DocumentWrite<'_>],
-    ) -> Result<(), DocumentError> {
+    /// Returns whether the writes have a field that is new to this handle.
+    pub(super) fn lacks(&self, writes: &[DocumentWrite<'_>]) -> bool {
         let committed = self.committed.lock().clone();
-        if committed.is_some_and(|list| matches!(extended(&list, writes), Cow::Owned(_))) {
-            self.extend(database, writes).await?;
-        }
-        Ok(())
+        committed.is_some_and(|list| matches!(extended(&list, writes), Cow::Owned(_)))
     }
 
     #[boxed]
-    async fn extend(
+    pub(super) async fn record(
         &self,
         database: &Database,
         writes: &[DocumentWrite<'_>],

@@ -10,12 +10,14 @@ use crate::index::Reader;
 use crate::query::{Cursor, Explanation, Query};
 use crate::tuple::Element;
 
+type Records = crate::index::Collection<super::codec::DocumentCodec>;
+
 /// A page of the documents that a query finds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DocumentPage {
     /// In the order of the query.
     pub documents: Vec<Document>,
-    /// The cursor for the next page; `None` after the last one. It can be stored as bytes.
+    /// The cursor for the next page; `None` after the last one. It can be stored as a string.
     pub cursor: Option<Cursor>,
 }
 
@@ -37,9 +39,9 @@ impl Collection {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<Found<Document>, DocumentError> {
-        let reader = reader.into();
-        let (records, query) = self.queried(&reader, query.into()).await?;
-        let found = records.find(reader, query).await?;
+        let find =
+            |records: Records, reader, query| async move { records.find(reader, query).await };
+        let found = self.query(reader.into(), query.into(), find).await?;
         let found = found.map_err(DocumentError::from);
         Ok(found.and_then(|((id,), body)| async move { Document::read(id, body) }).boxed())
     }
@@ -57,8 +59,11 @@ impl Collection {
         fields: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<Found<(DocumentId, Vec<Value>)>, DocumentError> {
         let (reader, fields) = (reader.into(), json_paths(fields)?);
-        let (records, query) = self.queried(&reader, query.into()).await?;
-        let found = records.select(reader, query, fields).await?;
+        let select = |records: Records, reader, query| {
+            let fields = fields.clone();
+            async move { records.select(reader, query, fields).await }
+        };
+        let found = self.query(reader, query.into(), select).await?;
         let found = found.map_err(DocumentError::from);
         Ok(found.and_then(|((id,), fields)| async move { selected(id, fields) }).boxed())
     }
@@ -91,9 +96,11 @@ impl Collection {
         size: usize,
         cursor: Option<&Cursor>,
     ) -> Result<DocumentPage, DocumentError> {
-        let snapshot = self.opened().records.page_snapshot(cursor).await?;
-        let (records, query) = self.queried(&Reader::from(&snapshot), query.into()).await?;
-        let page = records.page_at(&snapshot, query, size, cursor).await?;
+        let page = |records: Records, reader, query| async move {
+            records.page_of(reader, query, size, cursor).await
+        };
+        let page =
+            self.query(self.opened().records.page_reader(cursor), query.into(), page).await?;
         let documents = page.records.into_iter().map(|((id,), body)| Document::read(id, body));
         Ok(DocumentPage { documents: documents.collect::<Result<_, _>>()?, cursor: page.cursor })
     }
@@ -108,9 +115,9 @@ impl Collection {
         query: impl Into<Query>,
     ) -> Result<u64, DocumentError> {
         let query = Query { order: Vec::new(), ..query.into() };
-        let reader = reader.into();
-        let (records, query) = self.queried(&reader, query).await?;
-        Ok(records.count(reader, query).await?)
+        let count =
+            |records: Records, reader, query| async move { records.count(reader, query).await };
+        self.query(reader.into(), query, count).await
     }
 
     /// Explains how [`Collection::find`] executes a query.

@@ -128,12 +128,18 @@ impl OpenedCollection {
             })
         });
         let changes = changes.collect::<Result<Vec<_>, DocumentError>>()?;
+        let has_new_field = self.fields.lacks(writes);
+        if has_new_field {
+            tx.stop_guessing();
+        }
         let (before, all) = self.records.prepare(tx, changes).await?;
         if !condition(&before) {
             return Ok(before);
         }
         // In between, so that a refused document adds no field and an error writes no document.
-        self.fields.record(self.records.database(), writes).await?;
+        if has_new_field {
+            self.fields.record(self.records.database(), writes).await?;
+        }
         self.records.write(tx, all).await?;
         Ok(before)
     }

@@ -25,6 +25,21 @@ use crate::tuple::Element;
 const ID_FIELD: &str = "id";
 
 impl Collection {
+    /// Runs a query on the records. It must make its first read before it returns.
+    pub(super) async fn query<T, F: Future<Output = Result<T, QueryError>>>(
+        &self,
+        reader: Reader,
+        query: Query,
+        run: impl Fn(index::Collection<DocumentCodec>, Reader, Query) -> F,
+    ) -> Result<T, DocumentError> {
+        let (query, run) = (&query, &run);
+        let attempt = |reader: Reader| async move {
+            let (records, query) = self.queried(&reader, query.clone()).await?;
+            Ok(run(records, reader, query).await?)
+        };
+        self.opened().records.inner.with_guesses(reader, attempt).await
+    }
+
     /// Returns the records with the indexes of the state that `reader` reads, and the query in their terms.
     #[boxed]
     pub(super) async fn queried(
@@ -122,10 +137,12 @@ impl Collection {
     ) -> Result<Option<FieldList>, DocumentError> {
         let keys = [FieldList::key(self.subspace())?, Metadata::key(self.subspace())?];
         // In a transaction, this read conflicts with the first document whose field differs.
-        let stored = match reader.get_many(&keys[..1]).await {
+        let stored = match self.opened().records.inner.metadata(reader, &keys[..1]).await {
             // A snapshot of the partitions need not include the list, which only grows within a
             // generation.
-            Err(TransactionError::Invalid(_)) if matches!(reader, Reader::Snapshot(_)) => {
+            Err(TransactionError::Invalid(_))
+                if matches!(reader.source(), Reader::Snapshot(_) | Reader::Latest(_)) =>
+            {
                 let mut newest = self.database().run(async |tx| tx.get_many(&keys).await).await?;
                 let metadata = Metadata::from_stored(self.subspace(), newest.pop().flatten()).ok();
                 let generation = metadata.map(|metadata| metadata.generation);
@@ -154,7 +171,7 @@ async fn catalogs_for(
     let records = &opened.records.inner;
     let catalogs = records.catalogs(reader).await;
     let is_older = |catalog: &Catalog| catalog.generation < opened.metadata.generation;
-    if let Reader::Transaction(tx) = reader
+    if let Reader::Transaction(tx) = reader.source()
         && catalogs.as_ref().map_or_else(is_outdated, |all| all.iter().any(is_older))
     {
         for keys in records.keys.iter() {

@@ -20,7 +20,7 @@ pub(crate) struct MaintainedIndex {
 
 /// A stored catalog, and the indexes that it tells writers to update.
 pub(crate) struct DecodedCatalog {
-    stored: Value,
+    pub(crate) stored: Value,
     pub(crate) maintained: Vec<MaintainedIndex>,
 }
 
@@ -34,6 +34,11 @@ pub(crate) struct CatalogCache {
 impl CatalogCache {
     pub(crate) fn new(generation: u64) -> Self {
         Self { generation, last: Mutex::default() }
+    }
+
+    /// The catalog that the last write in a partition has found.
+    pub(crate) fn last(&self, partition: usize) -> Option<Arc<DecodedCatalog>> {
+        self.last.lock().get(partition).cloned().flatten()
     }
 
     /// The decoded catalog of a partition, given its stored value.

@@ -2,22 +2,27 @@
 
 use std::sync::Arc;
 
-use aspen_core::{Key, Value};
+use aspen_core::{GatherRequest, GatherScan, Key, KeyRange, Value};
 use aspen_txn::{Database, Snapshot, Transaction};
 
 use super::catalog::{Catalog, StoredIndex};
 use super::catalog_cache::CatalogCache;
 use super::entry::display_key;
+use super::guessing::SeenMetadata;
 use super::keys::{Keys, partition_of, range_of};
 use super::opening::{Intent, Opening};
 use super::statistics_cache::StatisticsCache;
 use super::stored_record::FirstPart;
 use super::write::{PartitionWrite, PreparedWrite};
 use super::{
-    Change, Codec, CollectionDefinition, IndexDefinition, IndexError, IndexState, Placement, Reader,
+    Change, Codec, CollectionDefinition, IndexDefinition, IndexError, IndexState, LatestState,
+    Placement, Reader,
 };
 use crate::query::{FieldView, QueryHints};
 use crate::subspace::Subspace;
+
+/// The most records that are read ahead together. So many always fit into one read.
+pub(super) const PREFETCHED_RECORDS_MAX: usize = 3;
 
 /// A collection of indexed records. Every write through the collection updates the indexes in the
 /// same transaction. Clones are handles to the same collection.
@@ -40,7 +45,10 @@ pub(crate) struct CollectionInner<C: Codec> {
     pub(crate) primary: IndexDefinition<C>,
     /// The keys of each partition.
     pub(crate) keys: Arc<[Keys]>,
+    /// All of its keys lie in it.
+    pub(crate) range: KeyRange,
     pub(crate) catalog_cache: CatalogCache,
+    pub(super) seen: SeenMetadata,
     pub(crate) statistics_cache: StatisticsCache,
     /// The generation that this read-only handle could not store in the catalogs.
     pending_generation: Option<u64>,
@@ -95,7 +103,9 @@ impl<C: Codec> Collection<C> {
             codec,
             placement,
             indexes,
+            range: range_of(&keys),
             keys,
+            seen: SeenMetadata::default(),
             catalog_cache,
             statistics_cache,
             pending_generation: is_pending.then_some(generation),
@@ -130,12 +140,17 @@ impl<C: Codec> Collection<C> {
     /// # Errors
     /// As [`Database::snapshot_of`].
     pub async fn snapshot(&self) -> Result<Snapshot, IndexError> {
-        Ok(self.inner.database.snapshot_of(&range_of(&self.inner.keys)).await?)
+        Ok(self.inner.database.snapshot_of(&self.inner.range).await?)
+    }
+
+    /// Like [`Collection::snapshot`], but the first read takes it. That saves a query a request.
+    pub fn latest(&self) -> Reader {
+        Reader::Latest(LatestState::new(self.inner.database.clone(), self.inner.range.clone()))
     }
 
     /// Returns the [`Collection::snapshot`] that has this position.
     pub(crate) fn resume_snapshot(&self, position: aspen_core::Position) -> Snapshot {
-        self.inner.database.resume_snapshot(position, range_of(&self.inner.keys))
+        self.inner.database.resume_snapshot(position, self.inner.range.clone())
     }
 
     /// Reads a record.
@@ -162,6 +177,9 @@ impl<C: Codec> Collection<C> {
         keys: &[C::Key],
     ) -> Result<Vec<Option<C::Record>>, IndexError> {
         let reader = reader.into().frozen().await;
+        if let Reader::Transaction(tx) = &reader {
+            self.inner.prefetch(tx, keys).await?;
+        }
         let stored = keys.iter().map(|key| self.inner.record_key(key));
         let stored = stored.collect::<Result<Vec<_>, _>>()?;
         let values = reader.get_in_batches(&stored).await?;
@@ -319,6 +337,36 @@ impl<C: Codec> CollectionInner<C> {
         at.map_or(&self.primary, |at| &self.indexes[at])
     }
 
+    pub(crate) fn is_in_one_shard(&self) -> bool {
+        self.database.store().sole_shard(&self.range).is_some()
+    }
+
+    /// Returns the request that reads a page of a partition ahead.
+    pub(crate) fn gathering(&self, partition: usize, scan: GatherScan) -> GatherRequest {
+        let within = match self.is_in_one_shard() {
+            true => self.range.clone(),
+            false => range_of(&self.keys[partition..=partition]),
+        };
+        GatherRequest { within, keys: Vec::new(), scans: vec![scan] }
+    }
+
+    /// Reads a few records ahead with their catalogs, so that changing them needs no other read.
+    pub(crate) async fn prefetch(
+        &self,
+        tx: &Transaction,
+        keys: &[C::Key],
+    ) -> Result<(), IndexError> {
+        if keys.len() > PREFETCHED_RECORDS_MAX || self.placement == Placement::Global {
+            return Ok(());
+        }
+        let mut stored = Vec::with_capacity(2 * keys.len());
+        for key in keys {
+            let partition = &self.keys[self.partition_of(key)?];
+            stored.extend([partition.record(key)?, partition.catalog_key()?]);
+        }
+        Ok(tx.prefetch(stored).await?)
+    }
+
     /// The partition of a record.
     pub(crate) fn partition_of(&self, key: &C::Key) -> Result<usize, IndexError> {
         partition_of(key, self.keys.len())
@@ -359,7 +407,7 @@ impl<C: Codec> CollectionInner<C> {
     /// [`IndexError::NoCollection`] when one is missing.
     pub(crate) async fn catalogs(&self, reader: &Reader) -> Result<Vec<Catalog>, IndexError> {
         let keys = self.keys.iter().map(Keys::catalog_key).collect::<Result<Vec<_>, _>>()?;
-        let values = reader.get_many(&keys).await?;
+        let values = self.metadata(reader, &keys).await?;
         let decode = |value: &Option<Value>| {
             let mut catalog =
                 Catalog::decode(value.as_ref())?.ok_or_else(|| self.no_collection())?;

@@ -1,12 +1,15 @@
 //! Sources of consistent reads: transactions and snapshots.
 
 use aspen_core::runtime::boxed;
-use aspen_core::{Key, Value};
-use aspen_txn::{RangeQuery, Snapshot, SnapshotReads, Transaction, TransactionError};
+use aspen_core::{GatherRequest, Key, Position, Value};
+use aspen_txn::{RangePage, RangeQuery, Snapshot, SnapshotReads, Transaction, TransactionError};
+
+use super::{GuessingReads, LatestState};
 
 /// The source of a collection's reads: a [`Transaction`], whose reads conflict with concurrent
 /// writes; its [`SnapshotReads`], which do not; or a [`Snapshot`].
 #[derive(Clone)]
+#[non_exhaustive]
 pub enum Reader {
     /// Reads of a transaction, checked for conflicts at its commit.
     Transaction(Transaction),
@@ -15,6 +18,11 @@ pub enum Reader {
     SnapshotReads(SnapshotReads),
     /// Reads of one state. The snapshot's range must include the collection.
     Snapshot(Snapshot),
+    /// Reads of the state at the first of them.
+    Latest(LatestState),
+    /// The reads of a query that has not checked its handle's metadata yet.
+    #[doc(hidden)]
+    Guessing(GuessingReads),
 }
 
 /// A page of a range, and the query of the next one.
@@ -28,7 +36,39 @@ impl Reader {
     pub(crate) fn without_conflicts(&self) -> Self {
         match self {
             Self::Transaction(tx) => Self::SnapshotReads(tx.snapshot()),
+            Self::Guessing(reads) => Self::Guessing(reads.without_conflicts()),
             other => other.clone(),
+        }
+    }
+
+    /// Returns the reader that a query was given.
+    pub(crate) fn source(&self) -> &Self {
+        if let Self::Guessing(reads) = self { &reads.reader } else { self }
+    }
+
+    /// Returns the state that it reads, unless it is a transaction's.
+    pub(crate) async fn position(&self) -> Result<Option<&Position>, TransactionError> {
+        Ok(match self.source() {
+            Self::Snapshot(snapshot) => Some(snapshot.position()),
+            Self::Latest(state) => Some(state.snapshot().await?.position()),
+            _ => None,
+        })
+    }
+
+    /// Reads ahead.
+    #[boxed]
+    pub(crate) async fn gather(&self, request: GatherRequest) -> Result<(), TransactionError> {
+        match self {
+            Self::Transaction(tx) => tx.gather(request).await,
+            Self::SnapshotReads(_) => Ok(()),
+            Self::Snapshot(snapshot) => snapshot.gather(request).await,
+            Self::Latest(state) => state.gather(request).await,
+            Self::Guessing(reads) => {
+                let mut ahead = Some((request.keys, request.scans));
+                let reader = reads.checked(&mut ahead).await?;
+                let Some((keys, scans)) = ahead else { return Ok(()) };
+                reader.gather(GatherRequest { within: request.within, keys, scans }).await
+            }
         }
     }
 
@@ -37,7 +77,7 @@ impl Reader {
         match self {
             Self::Transaction(tx) => Self::Transaction(tx.frozen().await),
             Self::SnapshotReads(reads) => Self::SnapshotReads(reads.frozen().await),
-            snapshot @ Self::Snapshot(_) => snapshot,
+            other => other,
         }
     }
 
@@ -47,15 +87,18 @@ impl Reader {
         &self,
         keys: &[Key],
     ) -> Result<Vec<Option<Value>>, TransactionError> {
-        match self {
-            _ if keys.is_empty() => Ok(Vec::new()),
-            Self::Transaction(tx) => tx.get_many(keys).await,
-            Self::SnapshotReads(reads) => reads.get_many(keys).await,
-            Self::Snapshot(snapshot) => {
-                let found = snapshot.get_many(keys).await?;
-                Ok(found.into_iter().map(|found| found.map(|entry| entry.value)).collect())
+        let snapshot = match self {
+            _ if keys.is_empty() => return Ok(Vec::new()),
+            Self::Transaction(tx) => return tx.get_many(keys).await,
+            Self::SnapshotReads(reads) => return reads.get_many(keys).await,
+            Self::Guessing(reads) => {
+                return reads.checked(&mut reads.ahead(keys)).await?.get_many(keys).await;
             }
-        }
+            Self::Snapshot(snapshot) => snapshot,
+            Self::Latest(state) => state.snapshot().await?,
+        };
+        let found = snapshot.get_many(keys).await?;
+        Ok(found.into_iter().map(|found| found.map(|entry| entry.value)).collect())
     }
 
     /// Reads keys whose values may exceed the limits of one reply, in as many requests as
@@ -84,16 +127,17 @@ impl Reader {
     /// Reads a page of a range.
     #[boxed]
     pub(crate) async fn page(&self, query: RangeQuery) -> Result<Page, TransactionError> {
-        let page = match self {
-            Self::Transaction(tx) => tx.get_range(query).await?,
-            Self::SnapshotReads(reads) => reads.get_range(query).await?,
-            Self::Snapshot(snapshot) => {
-                let page = snapshot.get_range(query).await?;
-                let entries = page.entries.into_iter().map(|entry| (entry.key, entry.value));
-                return Ok(Page { entries: entries.collect(), next: page.next });
-            }
+        let of_transaction = |page: RangePage| Page { entries: page.entries, next: page.next };
+        let snapshot = match self {
+            Self::Transaction(tx) => return tx.get_range(query).await.map(of_transaction),
+            Self::SnapshotReads(reads) => return reads.get_range(query).await.map(of_transaction),
+            Self::Guessing(reads) => return reads.checked(&mut None).await?.page(query).await,
+            Self::Snapshot(snapshot) => snapshot,
+            Self::Latest(state) => state.snapshot().await?,
         };
-        Ok(Page { entries: page.entries, next: page.next })
+        let page = snapshot.get_range(query).await?;
+        let entries = page.entries.into_iter().map(|entry| (entry.key, entry.value));
+        Ok(Page { entries: entries.collect(), next: page.next })
     }
 }
 

@@ -8,7 +8,7 @@ use aspen_txn::{Database, Transaction, TransactionError};
 
 use super::buffered_writes::BufferedWrites;
 use super::catalog_cache::DecodedCatalog;
-use super::collection::CollectionInner;
+use super::collection::{CollectionInner, PREFETCHED_RECORDS_MAX};
 use super::entry::display_key;
 use super::keys::Keys;
 use super::stored_record::{FirstPart, part_keys, split};
@@ -79,6 +79,7 @@ impl<C: Codec> PartitionWrite<'_, C> {
                 unique_keys.extend(diffs.iter().flat_map(|of_record| of_record[at].keys()));
             }
         }
+        self.guess_entries(&unique_keys, &changed_records);
         let mut found = read_entries(self.tx, unique_keys).await?;
         let mut prepared = PreparedWrite::default();
         for (at, index) in catalog.maintained.iter().enumerate() {
@@ -109,6 +110,7 @@ impl<C: Codec> PartitionWrite<'_, C> {
         }
         let mut keys = vec![self.keys().catalog_key()?];
         keys.extend(wanted.keys().cloned());
+        self.anticipate(changes, &keys).await?;
         let reader = Reader::from(self.tx);
         let mut values = reader.get_in_batches(&keys).await?.into_iter();
         let catalog = self.catalog(values.next().flatten());
@@ -123,6 +125,50 @@ impl<C: Codec> PartitionWrite<'_, C> {
             changed_records.insert(stored, changed);
         }
         Ok((catalog, changed_records))
+    }
+
+    /// Saves inserts their reads of the catalog and the records, which are `keys`, and of the unique
+    /// entries. They guess all of them if they may, and otherwise read them in one request.
+    async fn anticipate(
+        &self,
+        changes: &[(usize, Change<C>)],
+        keys: &[Key],
+    ) -> Result<(), IndexError> {
+        let CollectionInner { catalog_cache, codec, indexes, placement, .. } = self.collection;
+        let only_inserts = changes.iter().all(|(_, it)| matches!(it, Change::Insert(..)));
+        let Some(last) = catalog_cache.last(self.partition).filter(|_| only_inserts) else {
+            return Ok(());
+        };
+        let values = std::iter::once(Some(last.stored.clone())).chain(std::iter::repeat(None));
+        let is_guessed = self.may_commit_in_one_shard(changes.len())
+            && self.tx.guess(keys.iter().cloned().zip(values));
+        if is_guessed || changes.len() > PREFETCHED_RECORDS_MAX || *placement == Placement::Global {
+            return Ok(());
+        }
+        let mut keys = keys.to_vec();
+        for index in last.maintained.iter().filter(|index| indexes[index.definition].unique) {
+            for (_, change) in changes {
+                let Change::Insert(key, record) = change else { continue };
+                let entries =
+                    indexes[index.definition].entries_of(codec, &index.entries, key, record);
+                keys.extend(entries.unwrap_or_default().into_keys().take(1));
+            }
+        }
+        Ok(self.tx.prefetch(keys).await?)
+    }
+
+    fn may_commit_in_one_shard(&self, changes: usize) -> bool {
+        self.collection.is_in_one_shard()
+            || changes == 1 && self.collection.placement != Placement::Global
+    }
+
+    /// Guesses that the unique entries are those of the changed records, and that no others exist.
+    fn guess_entries(&self, keys: &[Key], changed: &BTreeMap<Key, ChangedRecord<C>>) {
+        if !keys.is_empty() && self.may_commit_in_one_shard(changed.len()) {
+            let before = changed.values().flat_map(|record| &record.entries_before).flatten();
+            let before: BTreeMap<&Key, &Value> = before.collect();
+            self.tx.guess(keys.iter().map(|key| (key.clone(), before.get(key).copied().cloned())));
+        }
     }
 
     fn catalog(&self, stored: Option<Value>) -> Result<Arc<DecodedCatalog>, IndexError> {

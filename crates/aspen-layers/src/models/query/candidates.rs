@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::{Key, KeyRange, SCAN_RESULTS_MAX, Value};
+use aspen_core::{GatherScan, Key, KeyRange, Pointer, SCAN_RESULTS_MAX, ScanOrder, Targets, Value};
 use aspen_txn::RangeQuery;
 use bytes::{Buf, Bytes};
 use futures_util::stream::{self, BoxStream};
@@ -25,6 +25,9 @@ const ENTRIES_PAGE: u32 = 2_000;
 /// The size of the first page when the number of results is limited; each further page is twice as
 /// large.
 const FIRST_PAGE: u32 = 16;
+
+/// The most records that come with the first page of an index.
+const TARGETS_MAX: u32 = 1_000;
 
 /// How many ranges are read ahead.
 const RANGES_AHEAD: usize = 8;
@@ -63,15 +66,17 @@ pub(crate) struct Source<C: Codec> {
     pub(crate) reader: Reader,
     /// About how many results are wanted; `None` for all.
     pub(crate) wanted: Option<u64>,
+    /// Whether the records of an index's entries will be read too.
+    pub(crate) reads_records: bool,
     /// Only candidates after this position are wanted.
     pub(crate) after: Option<Bytes>,
 }
 
 impl<C: Codec> Clone for Source<C> {
     fn clone(&self) -> Self {
-        let Self { inner, reader, wanted, after } = self;
+        let Self { inner, reader, wanted, reads_records, after } = self;
         let (inner, reader, after) = (inner.clone(), reader.clone(), after.clone());
-        Self { inner, reader, wanted: *wanted, after }
+        Self { inner, reader, wanted: *wanted, reads_records: *reads_records, after }
     }
 }
 
@@ -81,9 +86,8 @@ impl<C: Codec> Source<C> {
             PlannedAccess::Scan { .. } => self
                 .of_partitions(false, |source, at| source.records(at, &[KeyRange::all()], false)),
             PlannedAccess::Index(access) => self.index(access),
-            PlannedAccess::Intersection(all) => {
-                self.of_partitions(false, |source, at| source.intersection(at, all))
-            }
+            PlannedAccess::Intersection(all) => Self { reads_records: false, ..self }
+                .of_partitions(false, |source, at| source.intersection(at, all)),
             PlannedAccess::Union(any) => self.union(any.iter().map(|(_, access)| access)),
         }
     }
@@ -167,7 +171,13 @@ impl<C: Codec> Source<C> {
     ) -> Stream<Candidate<C::Key>> {
         let records = self.keys(partition).records.clone();
         let ranges = rest_of(ranges, self.after.as_ref(), is_reverse);
-        let pairs = self.pairs_of_ranges(&records, ranges, is_reverse, SCAN_RESULTS_MAX);
+        let pairs = self.pairs_of_ranges(
+            partition,
+            &records,
+            ranges,
+            self.first_page(is_reverse, SCAN_RESULTS_MAX),
+            SCAN_RESULTS_MAX,
+        );
         let candidate = move |(stored, value): (Key, Value)| {
             let key = unpacked(&stored, &records)?;
             let position = stored.clone().into_bytes().slice(records.prefix().len()..);
@@ -190,7 +200,9 @@ impl<C: Codec> Source<C> {
             Err(error) => return stream::iter([Err(error.into())]).boxed(),
         };
         let columns = self.inner.definition(access.definition).columns().len();
-        let pairs = self.pairs_of_ranges(&entries, ranges, access.order.is_reverse, page_max);
+        let mut first = self.first_page(access.order.is_reverse, page_max);
+        first.targets = self.reads_records.then(|| self.targets(partition, access, &entries));
+        let pairs = self.pairs_of_ranges(partition, &entries, ranges, first, page_max);
         let candidate = move |(key, value)| entry_candidate(&entries, columns, key, &value);
         pairs.and_then(move |pair| std::future::ready(candidate(pair))).boxed()
     }
@@ -230,40 +242,74 @@ impl<C: Codec> Source<C> {
         merged(streams.collect(), is_reverse)
     }
 
+    /// Describes the records that the first entries of an index point to.
+    fn targets(&self, partition: usize, access: &IndexAccess, entries: &Subspace) -> Targets {
+        let index = self.inner.definition(access.definition);
+        let number = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+        let (after_bytes, after_elements) =
+            (number(entries.prefix().len()), number(index.columns().len()));
+        let pointer = match index.is_unique() {
+            true => Pointer::NestedInValue,
+            false => Pointer::InKey { after_bytes, after_elements },
+        };
+        // A merge takes only a part of each range.
+        let ranges = number(access.ranges.len() * self.inner.keys.len()).max(1);
+        let wanted =
+            self.wanted.map_or(TARGETS_MAX, |wanted| wanted.min(TARGETS_MAX.into()) as u32);
+        let prefix = Bytes::copy_from_slice(self.keys(partition).records.prefix());
+        Targets { prefix, pointer, limit: wanted.div_ceil(ranges) }
+    }
+
+    /// Returns the first read of each range, without that range.
+    fn first_page(&self, is_reverse: bool, page_max: u32) -> GatherScan {
+        let wanted = self.wanted.map_or(u32::MAX, |it| u32::try_from(it).unwrap_or(u32::MAX));
+        let order = if is_reverse { ScanOrder::Reverse } else { ScanOrder::Forward };
+        GatherScan {
+            order,
+            ..GatherScan::new(KeyRange::all(), wanted.max(FIRST_PAGE).min(page_max))
+        }
+    }
+
     /// The keys and values in ascending ranges of a subspace.
     fn pairs_of_ranges(
         &self,
+        partition: usize,
         subspace: &Subspace,
         ranges: Vec<KeyRange>,
-        is_reverse: bool,
+        first: GatherScan,
         page_max: u32,
     ) -> Stream<(Key, Value)> {
         let ranges = ranges.iter().map(|range| with_prefix(subspace.prefix(), range));
         let mut ranges: Vec<KeyRange> = ranges.filter(|range| !range.is_empty()).collect();
-        if is_reverse {
+        if first.order == ScanOrder::Reverse {
             ranges.reverse();
         }
         let source = self.clone();
-        let started = stream::iter(ranges)
-            .map(move |range| with_first_read(source.pairs(range, is_reverse, page_max)));
+        let pairs =
+            move |range| source.pairs(partition, GatherScan { range, ..first.clone() }, page_max);
+        if let [only] = &ranges[..] {
+            return pairs(only.clone());
+        }
+        let started = stream::iter(ranges).map(move |range| with_first_read(pairs(range)));
         started.buffered(RANGES_AHEAD).flatten().boxed()
     }
 
     /// The keys and values of a range, page by page.
-    fn pairs(&self, range: KeyRange, is_reverse: bool, page_max: u32) -> Stream<(Key, Value)> {
-        let first = match self.wanted {
-            Some(wanted) => u32::try_from(wanted).unwrap_or(u32::MAX).max(FIRST_PAGE),
-            None => u32::MAX,
-        };
-        let query = RangeQuery::new(range);
-        let query = if is_reverse { query.reverse() } else { query };
-        let reader = self.reader.clone();
-        let pages = stream::try_unfold(Some((query, first)), move |next| {
+    fn pairs(&self, partition: usize, first: GatherScan, page_max: u32) -> Stream<(Key, Value)> {
+        let (query, size, reader) =
+            (RangeQuery::new(first.range.clone()), first.limit, self.reader.clone());
+        let query = if first.order == ScanOrder::Reverse { query.reverse() } else { query };
+        let saves_request = first.targets.is_some() || matches!(reader, Reader::Guessing(_));
+        let ahead = saves_request.then(|| self.inner.gathering(partition, first));
+        let pages = stream::try_unfold(Some((query, size, ahead)), move |next| {
             let reader = reader.clone();
             async move {
-                let Some((query, size)) = next else { return Ok::<_, QueryError>(None) };
+                let Some((query, size, ahead)) = next else { return Ok::<_, QueryError>(None) };
+                if let Some(request) = ahead {
+                    reader.gather(request).await?;
+                }
                 let page = reader.page(query.page(size.min(page_max))).await?;
-                let next = page.next.map(|query| (query, size.saturating_mul(2)));
+                let next = page.next.map(|query| (query, size.saturating_mul(2), None));
                 let entries = page.entries.into_iter().map(Ok::<_, QueryError>);
                 Ok(Some((stream::iter(entries), next)))
             }

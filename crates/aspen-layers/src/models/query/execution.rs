@@ -1,13 +1,15 @@
 //! Execution of query plans.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::iter::repeat_n;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use aspen_core::{Key, Value};
+use aspen_core::{Key, Value, runtime};
 use aspen_txn::TransactionError;
 use bytes::Bytes;
-use futures_util::stream::{self, TryReadyChunksError};
+use futures_util::stream::{self, Fuse};
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::candidates::{Candidate, Content, Source, Stream};
@@ -29,6 +31,9 @@ const LOOK_UP_FIRST: usize = 256;
 
 /// About how many bytes of records are buffered.
 const LOOK_UP_BYTES: usize = 4 * 1024 * 1024;
+
+/// A query over cached data never waits, so it lets other work run after this many bytes.
+const YIELD_BYTES: usize = 256 * 1024;
 
 /// The assumed memory of a record beside its bytes.
 const ROW_BYTES: usize = 128;
@@ -80,6 +85,7 @@ impl<C: Codec> Execution<C> {
             inner: this.inner.clone(),
             reader: this.reader.clone(),
             wanted,
+            reads_records: !this.choice.access.is_covering(),
             after: after.clone().filter(|_| !sorts),
         };
         let candidates = source.candidates(&this.choice.access);
@@ -104,10 +110,8 @@ impl<C: Codec> Execution<C> {
         let count = wanted.map_or(LOOK_UP_FIRST, |wanted| {
             usize::try_from(wanted).unwrap_or(usize::MAX).clamp(1, LOOK_UP_FIRST)
         });
-        let chunks = candidates.try_ready_chunks(LOOK_UP_MAX);
-        let chunks = chunks.map_err(|TryReadyChunksError(_, error)| error).boxed();
-        let pending = VecDeque::new();
-        let look_up = LookUp { execution: self, chunks, pending, count };
+        let (candidates, pending) = (candidates.fuse(), VecDeque::new());
+        let look_up = LookUp { execution: self, candidates, pending, count, bytes_since_yield: 0 };
         let rows = stream::try_unfold(look_up, |mut look_up| async move {
             let rows = look_up.next().await?;
             Ok::<_, QueryError>(rows.map(|rows| (rows, look_up)))
@@ -316,21 +320,24 @@ impl<C: Codec> Execution<C> {
 /// The look-up of candidates' records, in batches.
 struct LookUp<C: Codec> {
     execution: Arc<Execution<C>>,
-    chunks: Stream<Vec<Candidate<C::Key>>>,
+    candidates: Fuse<Stream<Candidate<C::Key>>>,
     pending: VecDeque<Candidate<C::Key>>,
     /// The size of the next batch.
     count: usize,
+    bytes_since_yield: usize,
 }
 
 impl<C: Codec> LookUp<C> {
     /// The next rows, at least one; `None` when there are no more candidates.
     async fn next(&mut self) -> Result<Option<Vec<Row<C>>>, QueryError> {
         loop {
+            if self.bytes_since_yield >= YIELD_BYTES {
+                self.bytes_since_yield = 0;
+                runtime::yield_now().await;
+            }
+            poll_fn(|context| self.poll_batch(context)).await?;
             if self.pending.is_empty() {
-                match self.chunks.try_next().await? {
-                    Some(chunk) => self.pending.extend(chunk),
-                    None => return Ok(None),
-                }
+                return Ok(None);
             }
             let rows = match self.execution.choice.access.is_covering() {
                 true => self.rows_of_entries()?,
@@ -342,7 +349,21 @@ impl<C: Codec> LookUp<C> {
         }
     }
 
+    /// Waits for a candidate, and takes those that are ready, but no more than the batch needs.
+    fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Result<(), QueryError>> {
+        while self.pending.len() < self.count {
+            match self.candidates.poll_next_unpin(context)? {
+                Poll::Ready(Some(candidate)) => self.pending.push_back(candidate),
+                Poll::Pending if self.pending.is_empty() => return Poll::Pending,
+                Poll::Pending | Poll::Ready(None) => break,
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
     fn rows_of_entries(&mut self) -> Result<Vec<Row<C>>, QueryError> {
+        self.bytes_since_yield += self.pending.len() * ROW_BYTES;
+        self.count = (self.count * 4).min(LOOK_UP_MAX);
         let rows = self.pending.drain(..).map(|candidate| self.execution.row_of_entry(candidate));
         rows.filter_map(Result::transpose).collect()
     }
@@ -368,6 +389,7 @@ impl<C: Codec> LookUp<C> {
             let (read, row) = self.execution.row_of_record(candidate, &mut found).await?;
             rows.extend(row);
             bytes += read;
+            self.bytes_since_yield += read;
             // The rest of the batch is read again, in a smaller request.
             if bytes > LOOK_UP_BYTES {
                 self.count = (self.count / 2).max(1);

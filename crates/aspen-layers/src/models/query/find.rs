@@ -3,7 +3,7 @@
 use aspen_core::Position;
 use aspen_core::{InvalidRequest, runtime};
 use aspen_txn::Snapshot;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::execution::{Execution, Row};
@@ -56,10 +56,7 @@ impl<C: Codec> Collection<C> {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<Results<(C::Key, C::Record)>, QueryError> {
-        let reader = reader.into().frozen().await;
-        let plan = plan(self, &reader, query.into(), None, None).await?;
-        let limit = plan.query.limit;
-        let rows = self.execution(reader, plan.query, plan.choice, None).rows(None, limit);
+        let rows = self.rows(reader.into(), query.into(), None).await?;
         Ok(rows.try_filter_map(|row| std::future::ready(Ok(record(row)))).boxed())
     }
 
@@ -75,7 +72,7 @@ impl<C: Codec> Collection<C> {
         query: impl Into<Query>,
         fields: impl IntoIterator<Item: Into<String>>,
     ) -> Result<Results<(C::Key, Vec<Element>)>, QueryError> {
-        let rows = self.selected(reader.into(), query.into(), names(fields)).await?;
+        let rows = self.rows(reader.into(), query.into(), Some(names(fields))).await?;
         Ok(rows.map_ok(|row| (row.key, row.fields)).boxed())
     }
 
@@ -89,20 +86,33 @@ impl<C: Codec> Collection<C> {
         query: impl Into<Query>,
     ) -> Result<u64, QueryError> {
         let query = Query { order: Vec::new(), ..query.into() };
-        let rows = self.selected(reader.into(), query, Vec::new()).await?;
+        let rows = self.rows(reader.into(), query, Some(Vec::new())).await?;
         rows.try_fold(0, |count, _| std::future::ready(Ok(count + 1))).await
     }
 
-    async fn selected(
+    async fn rows(
         &self,
         reader: Reader,
         query: Query,
-        fields: Vec<String>,
-    ) -> Result<BoxStream<'static, Result<Row<C>, QueryError>>, QueryError> {
-        let reader = reader.frozen().await;
-        let plan = plan(self, &reader, query, Some(&fields), None).await?;
-        let limit = plan.query.limit;
-        Ok(self.execution(reader, plan.query, plan.choice, Some(fields)).rows(None, limit))
+        fields: Option<Vec<String>>,
+    ) -> Result<Results<Row<C>>, QueryError> {
+        let (query, fields) = (&query, &fields);
+        let start = |reader: Reader| async move {
+            let reader = reader.frozen().await;
+            let plan = plan(self, &reader, query.clone(), fields.as_deref(), None).await?;
+            let (limit, is_guessing) = (plan.query.limit, matches!(reader, Reader::Guessing(_)));
+            let mut rows =
+                self.execution(reader, plan.query, plan.choice, fields.clone()).rows(None, limit);
+            if !is_guessing {
+                return Ok(rows);
+            }
+            // This read checks the guesses.
+            Ok(match rows.next().await {
+                Some(Ok(first)) => stream::iter([Ok(first)]).chain(rows).boxed(),
+                end => stream::iter(end).boxed(),
+            })
+        };
+        self.inner.with_guesses(reader, start).await
     }
 
     /// Explains how [`Collection::find`] executes a query.
@@ -146,18 +156,17 @@ impl<C: Codec> Collection<C> {
         size: usize,
         cursor: Option<&Cursor>,
     ) -> Result<QueryPage<(C::Key, C::Record)>, QueryError> {
-        self.page_at(&self.page_snapshot(cursor).await?, query, size, cursor).await
+        let query = &query.into();
+        let page = |reader| self.page_of(reader, query.clone(), size, cursor);
+        self.inner.with_guesses(self.page_reader(cursor), page).await
     }
 
     /// Returns the state in which the page after a cursor is read.
-    pub(crate) async fn page_snapshot(
-        &self,
-        cursor: Option<&Cursor>,
-    ) -> Result<Snapshot, QueryError> {
-        Ok(match cursor.filter(|cursor| !cursor.is_live) {
-            Some(cursor) => self.resume_snapshot(cursor.revision.clone()),
-            None => self.snapshot().await?,
-        })
+    pub(crate) fn page_reader(&self, cursor: Option<&Cursor>) -> Reader {
+        match cursor.filter(|cursor| !cursor.is_live) {
+            Some(cursor) => Reader::Snapshot(self.resume_snapshot(cursor.revision.clone())),
+            None => self.latest(),
+        }
     }
 
     /// Reads a page as [`Collection::page`] does, from a snapshot. Its revision can be pinned, so
@@ -172,9 +181,6 @@ impl<C: Codec> Collection<C> {
         size: usize,
         cursor: Option<&Cursor>,
     ) -> Result<QueryPage<(C::Key, C::Record)>, QueryError> {
-        if !(1..=QUERY_PAGE_MAX).contains(&size) {
-            return Err(InvalidRequest::limit("QUERY_PAGE_MAX", QUERY_PAGE_MAX, size).into());
-        }
         let revision = snapshot.position().clone();
         if let Some(cursor) = cursor.filter(|cursor| !cursor.is_live && cursor.revision != revision)
         {
@@ -182,11 +188,24 @@ impl<C: Codec> Collection<C> {
             let detail = format!("it is for revision {one}, not {other}, or for different shards");
             return Err(QueryError::Cursor { detail });
         }
-        let (query, before) = (query.into(), cursor.map_or(0, |cursor| cursor.count));
+        self.page_of(snapshot.into(), query.into(), size, cursor).await
+    }
+
+    /// Reads a page from a snapshot that suits the cursor.
+    pub(crate) async fn page_of(
+        &self,
+        reader: Reader,
+        query: Query,
+        size: usize,
+        cursor: Option<&Cursor>,
+    ) -> Result<QueryPage<(C::Key, C::Record)>, QueryError> {
+        if !(1..=QUERY_PAGE_MAX).contains(&size) {
+            return Err(InvalidRequest::limit("QUERY_PAGE_MAX", QUERY_PAGE_MAX, size).into());
+        }
+        let before = cursor.map_or(0, |cursor| cursor.count);
         let left = query.limit.map_or(u64::MAX, |limit| limit.saturating_sub(before));
         // One more record than the page holds shows whether there is another page.
         let wanted = left.min(size as u64 + 1);
-        let reader = Reader::from(snapshot);
         let hinted = Query { limit: Some(wanted), ..query };
         let route = cursor.map(|cursor| &cursor.route);
         let Plan { query, hash, choice, .. } = plan(self, &reader, hinted, None, route).await?;
@@ -199,8 +218,10 @@ impl<C: Codec> Collection<C> {
             return Err(QueryError::Cursor { detail });
         }
         let after = cursor.map(|cursor| cursor.position.clone());
-        let rows = self.execution(reader, query, choice, None).rows(after, Some(wanted));
+        let rows = self.execution(reader.clone(), query, choice, None).rows(after, Some(wanted));
         let mut rows: Vec<Row<C>> = rows.try_collect().await?;
+        let revision = reader.position().await?.cloned();
+        let revision = revision.ok_or_else(|| InvalidRequest::new("a page needs a snapshot"))?;
         let is_last = rows.len() <= size;
         let beyond = rows.get(size).map(|row| row.position.clone());
         rows.truncate(size);

@@ -5,7 +5,7 @@ use super::matching::IndexMatch;
 use crate::index::Column;
 
 /// The most ranges that are merged to provide an order. All of them are read at once.
-const MERGED_RANGES_MAX: usize = 128;
+pub(crate) const MERGED_RANGES_MAX: usize = 128;
 
 /// A way to read the ranges of an index, and the order that it gives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use aspen_client::{Client, ShardClient};
 use aspen_core::request::RequestError;
 use aspen_core::request::sql::{SqlPage, SqlStatement};
 use aspen_core::{
-    Consistency, GroupId, InvalidRequest, KeyRange, KeyValue, KeyValueStore, ReadError,
+    Consistency, GroupId, InvalidRequest, KeyRange, KeyValue, KeyValueStore, Projection, ReadError,
     ReadRequest, Revision, ScanPage, ScanRequest, ShardId, SqlError, SqlQuery, SqlReply,
     SqlRequest, WriteError, runtime,
 };
@@ -301,6 +301,15 @@ impl QueriedShards for ClientShards {
             // A query of one shard can name the keys of another, which that shard would refuse.
             Consistency::AtRevision(revision) if !owners.contains(shard) => {
                 Ok(ScanPage { revision, entries: Vec::new(), count: 0, cursor: None })
+            }
+            // A read of a key is cheaper, and this node's replica answers it.
+            consistency @ Consistency::AtRevision(revision)
+                if let Some(key) = request.range.single_key()
+                    && (request.projection, &request.cursor) == (Projection::Full, &None) =>
+            {
+                let entries =
+                    self.read(shard, ReadRequest { keys: vec![key], consistency }).await?;
+                Ok(ScanPage { revision, count: entries.len() as u64, entries, cursor: None })
             }
             _ => self.shard(shard)?.scan(request).await,
         }

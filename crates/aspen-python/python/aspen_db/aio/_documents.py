@@ -55,7 +55,8 @@ class _DocumentReads(Generic[D]):
         self, where: Where = None, *, order_by: str | Iterable[str] = (), index: str | None = None
     ) -> D | None:
         """Return the first matching document, or None."""
-        return await anext(self.find(where, order_by=order_by, limit=1, index=index), None)
+        found = await wait(self._using(index).find_one(self._query(where, order_by, 1)))
+        return None if found is None else self._codec.decode(found)
 
     async def count(self, where: Where = None, *, index: str | None = None) -> int:
         """Count the matching documents."""

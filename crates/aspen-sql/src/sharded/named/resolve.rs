@@ -15,6 +15,7 @@ use rusqlite::Connection;
 
 use super::super::minimum;
 use super::super::session::QuerySession;
+use super::super::slot::Slot;
 use super::super::text::QueryText;
 use super::index_search::IndexUsage;
 use super::open_table::OpenTable;
@@ -32,9 +33,11 @@ type NewColumn<'a> = (&'a Arc<OpenTable>, String);
 pub(in super::super) struct NamedTables<'a> {
     pub(in super::super) session: &'a Arc<QuerySession>,
     pub(super) list: Vec<Arc<OpenTable>>,
-    has_shard_column: bool,
-    query: &'a str,
-    text: Arc<QueryText>,
+    /// What the connections' tables see of the session, and of each table in the list.
+    pub(super) slots: (Slot<QuerySession>, Vec<Slot<OpenTable>>),
+    pub(super) has_shard_column: bool,
+    pub(super) query: &'a str,
+    pub(super) text: Arc<QueryText>,
     /// The part of the query's time that searching for fields must leave.
     reserve: Duration,
     /// A connection that has only compiled, and that declares the present columns.
@@ -57,7 +60,8 @@ impl<'a> NamedTables<'a> {
     ) -> Self {
         let reserve = session.stop.remaining() / 2;
         let (list, text, spare) = (Vec::new(), Arc::new(text), Cell::default());
-        Self { session, list, has_shard_column, query, text, reserve, spare }
+        let slots = (Slot::new(session), Vec::new());
+        Self { session, list, slots, has_shard_column, query, text, reserve, spare }
     }
 
     /// Opens the tables, with the columns that an earlier page has `added`. Names that stay unknown
@@ -75,23 +79,32 @@ impl<'a> NamedTables<'a> {
                 }
                 break;
             };
-            let session = self.session;
-            session.all_revisions()?;
-            let Some(rows) = open(name, &|range, limit| read(session, range, limit))? else {
-                break;
-            };
-            let table = OpenTable::new(name.to_owned(), rows, session.clone(), self.text.clone());
+            let Some(table) = self.open_table(open, name)? else { break };
             for (_, column) in added.iter().filter(|(owner, _)| owner == name) {
                 table.add_column(column);
             }
             let (connection, mut views) = self.connect()?;
-            table::register(&connection, &mut views, &table).map_err(store_error)?;
+            let slot = Slot::new(&table);
+            table::register(&connection, &mut views, &slot).map_err(store_error)?;
+            self.slots.1.push(slot);
             self.spare.set(Some((connection, views)));
             self.list.push(table);
             let count = self.list.len();
             InvalidRequest::check_limit("SQL_NAMED_TABLES_MAX", SQL_NAMED_TABLES_MAX, count)?;
         }
         self.list.iter().filter(|it| it.rows.is_sampled()).try_for_each(|it| self.claim_names(it))
+    }
+
+    pub(super) fn open_table(
+        &self,
+        open: OpenNamed<'_>,
+        name: &str,
+    ) -> Result<Option<Arc<OpenTable>>, SqlError> {
+        let session = self.session;
+        session.all_revisions()?;
+        let rows = open(name, &|range, limit| read(session, range, limit))?;
+        Ok(rows
+            .map(|rows| OpenTable::new(name.to_owned(), rows, session.clone(), self.text.clone())))
     }
 
     /// Gives a table in a subquery the fields that SQLite has found in an outer table instead.
@@ -125,8 +138,8 @@ impl<'a> NamedTables<'a> {
             return Ok(spare);
         }
         let (connection, mut views) =
-            super::super::open(self.session, self.has_shard_column).map_err(store_error)?;
-        for table in &self.list {
+            super::super::open(&self.slots.0, self.has_shard_column).map_err(store_error)?;
+        for table in &self.slots.1 {
             table::register(&connection, &mut views, table).map_err(store_error)?;
         }
         Ok((connection, views))

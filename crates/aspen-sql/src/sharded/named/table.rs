@@ -7,6 +7,7 @@ use std::sync::Arc;
 use rusqlite::Connection;
 use rusqlite::limits::Limit;
 
+use super::super::slot::Slot;
 use super::cursor::NamedCursor;
 use super::open_table::OpenTable;
 use super::plan;
@@ -17,8 +18,9 @@ use crate::vtab::{self, IndexInfo, TableCursor, VirtualTable};
 pub(super) fn register(
     connection: &Connection,
     views: &mut Views,
-    table: &Arc<OpenTable>,
+    slot: &Slot<OpenTable>,
 ) -> rusqlite::Result<()> {
+    let table = slot.get()?;
     // A table may be wider than a result.
     let columns_max = connection.set_limit(Limit::SQLITE_LIMIT_COLUMN, i32::MAX)?;
     let length_max = connection.set_limit(Limit::SQLITE_LIMIT_SQL_LENGTH, i32::MAX)?;
@@ -28,7 +30,7 @@ pub(super) fn register(
         connection.create_collation(name, move |one, other| key(one).cmp(&key(other)))?;
     }
     let name = CString::new(table.name.as_str())?;
-    vtab::register(connection, &name, Arc::new(NamedVTab(table.clone())))?;
+    vtab::register(connection, &name, Arc::new(NamedVTab(slot.clone())))?;
     connection.prepare(&format!("SELECT 1 FROM {}", quote(&table.name)))?;
     views.named.push(table.name.clone());
     connection.set_limit(Limit::SQLITE_LIMIT_COLUMN, columns_max)?;
@@ -41,25 +43,26 @@ fn quote(name: &str) -> String {
 }
 
 /// The virtual table. Its column 0 is the stored key, by which SQLite tells rows apart.
-struct NamedVTab(Arc<OpenTable>);
+struct NamedVTab(Slot<OpenTable>);
 
 impl VirtualTable for NamedVTab {
     fn definition(&self) -> rusqlite::Result<CString> {
+        let table = self.0.get()?;
         let column = |(at, (name, declared)): (usize, (String, &str))| {
-            let collation = self.0.rows.collation(at).map_or("BINARY", |(name, _)| name);
+            let collation = table.rows.collation(at).map_or("BINARY", |(name, _)| name);
             format!(", {} {declared} COLLATE {collation}", quote(&name))
         };
-        let columns: String = self.0.columns().into_iter().enumerate().map(column).collect();
+        let columns: String = table.columns().into_iter().enumerate().map(column).collect();
         let definition =
             format!("CREATE TABLE x (\"\" BLOB HIDDEN PRIMARY KEY{columns}) WITHOUT ROWID");
         Ok(CString::new(definition)?)
     }
 
     fn plan(&self, info: &mut IndexInfo<'_>) -> rusqlite::Result<()> {
-        plan::choose(&self.0, info)
+        plan::choose(&*self.0.get()?, info)
     }
 
     fn open(&self) -> rusqlite::Result<Box<dyn TableCursor>> {
-        Ok(Box::new(NamedCursor::new(self.0.clone())))
+        Ok(Box::new(NamedCursor::new(self.0.get()?)))
     }
 }

@@ -1,18 +1,18 @@
 //! Corrects a plan for the entries that a [`FieldView`] doubts.
 //!
-//! There usually are none, which one request shows, and the plan stays as it is. Otherwise their
-//! records are read too, and the index no longer provides an order or proves a match.
+//! There usually are none, which the query's first request shows, and the plan stays as it is.
+//! Otherwise their records are read too, and the index no longer proves a match.
 
 use aspen_core::KeyRange;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 
 use super::super::candidates::Source;
-use super::super::ordering::IndexOrder;
+use super::super::ordering::{IndexOrder, MERGED_RANGES_MAX};
 use super::super::plan::{IndexAccess, Plan, PlannedAccess};
-use super::super::ranges::{beginning_with, disjoint, leading, passing, with_element};
+use super::super::ranges::{beginning_with, disjoint, leading, passing, with_element, with_prefix};
 use super::super::view::{Doubt, FieldView};
-use crate::index::{Codec, Collection, IndexDefinition, Reader};
+use crate::index::{Codec, Collection, Column, IndexDefinition, Reader};
 use crate::query::{Query, QueryError, Test};
 
 pub(super) async fn settle<C: Codec>(
@@ -31,7 +31,8 @@ pub(super) async fn settle<C: Codec>(
         let doubtful = doubtful_ranges(access, &doubts)?;
         if !doubtful.is_empty() && has_entry(collection, reader, access, &doubtful).await? {
             access.ranges = disjoint([&access.ranges[..], &doubtful].concat());
-            (access.order, access.has_several) = (IndexOrder::default(), index.is_multi_valued());
+            access.order = merged_order(access, index, &doubts, &plan.query).unwrap_or_default();
+            access.has_several = index.is_multi_valued();
             distrust(access);
             widened = Some(access.clone());
         }
@@ -41,11 +42,32 @@ pub(super) async fn settle<C: Codec>(
         if matches!(plan.choice.access, PlannedAccess::Intersection(_)) {
             plan.choice.access = PlannedAccess::Index(access);
         }
-        // The position of a cursor is now a sort key.
+        // The position of a cursor now has another meaning.
         plan.hash ^= u64::from(!plan.query.order.is_empty());
     }
     plan.choice.sorts |= plan.choice.access.order().fields < plan.query.order.len();
     Ok(())
+}
+
+/// Returns the order that the widened ranges still provide, as when a filter selects a field's
+/// default and the entries without that field are merged in.
+fn merged_order<C: Codec>(
+    access: &IndexAccess,
+    index: &IndexDefinition<C>,
+    doubts: &[Doubt],
+    query: &Query,
+) -> Option<IndexOrder> {
+    let fixed = index.columns().get(..access.fixed)?;
+    let is_ordered = |column: &Column| query.order.iter().any(|order| order.path == column.path);
+    let fixes_columns = doubts.iter().enumerate().take(fixed.len() + 1).all(|(at, doubt)| {
+        doubt.tests.iter().all(|test| at + 1 == fixed.len() && matches!(test, Test::In(_)))
+    });
+    let holds = fixes_columns
+        && access.order.fields > 0
+        && access.ranges.len() <= MERGED_RANGES_MAX
+        && !index.is_multi_valued()
+        && !fixed.iter().any(is_ordered);
+    holds.then_some(IndexOrder { merged_after: fixed.len(), is_extended: true, ..access.order })
 }
 
 fn distrust(access: &mut IndexAccess) {
@@ -96,9 +118,19 @@ async fn has_entry<C: Codec>(
     access: &IndexAccess,
     ranges: &[KeyRange],
 ) -> Result<bool, QueryError> {
+    if let Reader::Guessing(reads) = reader {
+        let mut stored = Vec::new();
+        for (keys, number) in collection.inner.keys.iter().zip(&access.numbers) {
+            let entries = keys.entries(*number)?;
+            stored.extend(ranges.iter().map(|range| with_prefix(entries.prefix(), range)));
+        }
+        if reads.guess_empty(stored) {
+            return Ok(false);
+        }
+    }
     let (inner, reader) = (collection.inner.clone(), reader.clone());
     let (ranges, order) = (ranges.to_vec(), IndexOrder::default());
     let probe = PlannedAccess::Index(IndexAccess { ranges, order, ..access.clone() });
-    let source = Source { inner, reader, wanted: Some(1), after: None };
+    let source = Source { inner, reader, wanted: Some(1), reads_records: false, after: None };
     Ok(source.candidates(&probe).try_next().await?.is_some())
 }

@@ -23,7 +23,13 @@ pub(super) async fn prefer_short_key_range<C: Codec>(
     let Some(place) = place.filter(|_| entries > SHORT_RANGE_RECORDS as f64) else { return Ok(()) };
     let (inner, other) = (collection.inner.clone(), &mut plan.others[place]);
     let wanted = Some((SHORT_RANGE_RECORDS / inner.keys.len().max(1) + 1) as u64);
-    let source = Source { inner, reader: reader.without_conflicts(), wanted, after: None };
+    let source = Source {
+        inner,
+        reader: reader.without_conflicts(),
+        wanted,
+        reads_records: false,
+        after: None,
+    };
     let candidates = source.candidates(&other.access).take(SHORT_RANGE_RECORDS + 1);
     let records = candidates.try_fold(0, |count, _| std::future::ready(Ok(count + 1))).await?;
     if records <= SHORT_RANGE_RECORDS

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use aspen_core::request::{
-    Request, access, backup, commit, contention, credentials, etcd, growth, health, integrity,
-    replication, snapshot, sql, transfers, upgrade, watch,
+    Request, access, backup, commit, contention, credentials, etcd, gather, growth, health,
+    integrity, replication, snapshot, sql, transfers, upgrade, watch,
 };
 use aspen_core::turn::Footprint;
 use aspen_core::{KeyRange, ReadConflict};
@@ -47,6 +47,7 @@ targets! {
     contention::TakeTurn, contention::ProtectReads
         => |request| Target::Footprint(&request.claim.footprint);
     contention::GetContendedKeys => |request| Target::Keys(&request.range);
+    gather::Gather => |gather| Target::Keys(&gather.request.within);
     snapshot::TakeSnapshot => |request| Target::Ranges(&request.ranges);
     commit::ValidateNow => |request| Target::Reads(&request.reads);
     sql::SqlStatement => |_| Target::Sql;

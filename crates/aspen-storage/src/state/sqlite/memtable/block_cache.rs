@@ -28,15 +28,23 @@ impl BlockCache {
 
     /// The block that knows of a key at a revision.
     pub(crate) fn get(&self, key: &[u8], at: Revision) -> Option<&Block> {
-        let (_, (block, is_used)) = self.last_from(key)?;
-        if !block.ends_after(key) || at < block.revision {
-            return None;
+        let (_, cached) = self.last_from(key)?;
+        cached.0.ends_after(key).then(|| use_at(cached, at))?
+    }
+
+    /// The block that knows of the keys just before `end` at a revision, with its start.
+    pub(crate) fn before(&self, end: &[u8], at: Revision) -> Option<(&Bytes, &Block)> {
+        let (start, cached) = self.last_before(end)?;
+        let reaches = cached.0.end.as_deref().is_none_or(|own| own >= end);
+        Some((start, reaches.then(|| use_at(cached, at))??))
+    }
+
+    /// Like [`BlockCache::gap`], for the keys just before `end`.
+    pub(crate) fn gap_before(&self, end: &[u8]) -> Option<KeyRange> {
+        match self.last_before(end) {
+            Some((_, (before, _))) => self.gap(before.end.as_deref().filter(|own| *own < end)?),
+            None => self.gap(b""),
         }
-        // Readers on other cores share the cache line as long as nobody writes to it.
-        if !is_used.load(Relaxed) {
-            is_used.store(true, Relaxed);
-        }
-        Some(block)
     }
 
     /// The range around a key that no block covers; `None` when one covers the key.
@@ -87,6 +95,19 @@ impl BlockCache {
     fn last_from(&self, key: &[u8]) -> Option<(&Bytes, &(Block, AtomicBool))> {
         self.blocks.range::<[u8], _>((Unbounded, Included(key))).next_back()
     }
+
+    fn last_before(&self, key: &[u8]) -> Option<(&Bytes, &(Block, AtomicBool))> {
+        self.blocks.range::<[u8], _>((Unbounded, Excluded(key))).next_back()
+    }
+}
+
+/// Marks a block as used, if it holds at a revision.
+fn use_at((block, is_used): &(Block, AtomicBool), at: Revision) -> Option<&Block> {
+    // Readers on other cores share the cache line as long as nobody writes to it.
+    if at >= block.revision && !is_used.load(Relaxed) {
+        is_used.store(true, Relaxed);
+    }
+    (at >= block.revision).then_some(block)
 }
 
 #[cfg(test)]

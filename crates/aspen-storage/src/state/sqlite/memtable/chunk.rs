@@ -42,6 +42,15 @@ impl Memtable {
         merge_layers(self.ranges(range), at, Key::lt)
     }
 
+    /// Like [`Memtable::recent`], descending.
+    pub(super) fn recent_reversed<'a>(
+        &'a self,
+        range: &KeyRange,
+        at: Revision,
+    ) -> impl Iterator<Item = KeyAt<'a>> + use<'a> {
+        merge_layers(self.ranges(range).map(Iterator::rev), at, Key::gt)
+    }
+
     /// The first chunk of a range at a revision, of at most `keys_max` keys.
     pub(crate) fn chunk(
         &self,
@@ -54,10 +63,7 @@ impl Memtable {
         let mut entries = Vec::new();
         let last = match order {
             ScanOrder::Forward => take(self.recent(range, at), keys_max, &mut entries),
-            ScanOrder::Reverse => {
-                let merged = merge_layers(self.ranges(range).map(Iterator::rev), at, Key::gt);
-                take(merged, keys_max, &mut entries)
-            }
+            ScanOrder::Reverse => take(self.recent_reversed(range, at), keys_max, &mut entries),
         };
         let (covers, rest) = split(range, order, last);
         debug_assert!(entries.iter().all(|(key, _)| covers.contains(key.as_bytes())));

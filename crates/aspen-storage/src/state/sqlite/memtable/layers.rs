@@ -375,6 +375,11 @@ impl Memtable {
         self.frozen.is_none().then(|| self.blocks.gap(key))?
     }
 
+    /// Like [`Memtable::block_gap`], for the keys just before `end`.
+    pub(crate) fn block_gap_before(&self, end: &[u8]) -> Option<KeyRange> {
+        self.frozen.is_none().then(|| self.blocks.gap_before(end))?
+    }
+
     /// Caches a block, if the on-disk state is still as it was read and no flush is under way.
     pub(crate) fn keep_block(&mut self, start: Bytes, block: Block) {
         if self.frozen.is_none() && block.revision == self.disk_revision {

@@ -12,6 +12,9 @@ use crate::state::{PageBuilder, Version};
 /// The largest page that is cached. Larger ones are of exports and backups, which read a key once.
 const CACHED_PAGE_KEYS_MAX: u32 = 2_000;
 
+/// The same for a descending page, which is filled again after each block that it lacks.
+const CACHED_REVERSE_KEYS_MAX: u32 = 256;
+
 /// How many keys and blocks a page may pass, deleted ones included: writers wait meanwhile.
 const PAGE_STEPS_MAX: usize = 2 * CACHED_PAGE_KEYS_MAX as usize;
 
@@ -19,6 +22,8 @@ const PAGE_STEPS_MAX: usize = 2 * CACHED_PAGE_KEYS_MAX as usize;
 pub(crate) enum PageMiss {
     /// It lacks so many keys from this one on, at most.
     From(Bytes, usize),
+    /// It lacks the keys just before this one.
+    Before(Bytes),
     /// The page is for the readers of the on-disk state in any case.
     Unsuitable,
 }
@@ -55,7 +60,8 @@ impl Memtable {
     /// A page at a revision.
     pub(crate) fn page(&self, request: &ScanRequest, at: Revision) -> Result<ScanPage, PageMiss> {
         let range = request.remaining_range();
-        if request.order != ScanOrder::Forward
+        let is_reverse = request.order == ScanOrder::Reverse;
+        if is_reverse && request.limit > CACHED_REVERSE_KEYS_MAX
             || request.projection == Projection::CountOnly
             || request.limit > CACHED_PAGE_KEYS_MAX
             || range.is_empty()
@@ -64,7 +70,10 @@ impl Memtable {
             return Err(PageMiss::Unsuitable);
         }
         let mut page = PageBuilder::new(request);
-        self.fill_page(&mut page, &range, at)?;
+        match is_reverse {
+            true => self.fill_reversed(&mut page, &range, at)?,
+            false => self.fill_page(&mut page, &range, at)?,
+        }
         Ok(page.finish(at))
     }
 
@@ -108,6 +117,49 @@ impl Memtable {
                     None
                 }
                 (None, ..) => return Ok(()),
+            };
+            if entry.is_some_and(|entry| page.push(entry)) {
+                return Ok(());
+            }
+        }
+        Err(PageMiss::Unsuitable)
+    }
+
+    /// Like [`Memtable::fill_page`], descending. `row` counts the block's rows that are left.
+    fn fill_reversed(
+        &self,
+        page: &mut PageBuilder,
+        range: &KeyRange,
+        at: Revision,
+    ) -> Result<(), PageMiss> {
+        let before =
+            |end: &Bytes| self.blocks.before(end, at).ok_or_else(|| PageMiss::Before(end.clone()));
+        let end = range.end.as_ref().ok_or(PageMiss::Unsuitable)?;
+        let (mut start, mut block) = before(end)?;
+        let (Ok(mut row) | Err(mut row)) = block.search(end);
+        let mut recent = self.recent_reversed(range, at).peekable();
+        for _ in 0..PAGE_STEPS_MAX {
+            let stored = row.checked_sub(1).map(|last| block.key(last));
+            let is_next = |(key, _): &(&Key, _)| key.as_bytes() >= stored.unwrap_or(start);
+            let entry = match (recent.next_if(is_next), stored) {
+                (Some((_, None)), _) => None,
+                (Some((key, Some(version))), _) => {
+                    row -= usize::from(stored == Some(key.as_bytes()));
+                    version.to_key_value(key)
+                }
+                (None, Some(key)) if *key >= range.start[..] => {
+                    row -= 1;
+                    Some(block.shared_entry(row).ok_or(PageMiss::Unsuitable)?)
+                }
+                (None, None) if *start > range.start => {
+                    if block.rows() == 0 && self.deleted.contains(start) {
+                        return Err(PageMiss::Unsuitable);
+                    }
+                    (start, block) = before(start)?;
+                    row = block.rows();
+                    None
+                }
+                (None, _) => return Ok(()),
             };
             if entry.is_some_and(|entry| page.push(entry)) {
                 return Ok(());

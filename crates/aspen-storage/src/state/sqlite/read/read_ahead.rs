@@ -56,12 +56,25 @@ pub(super) fn page(
     at: Revision,
 ) -> Result<Option<ScanPage>, StateError> {
     let memtable = &core.memtable;
-    let first_try = memtable.read().page(request, at);
-    let Err(PageMiss::From(mut from, mut wanted)) = first_try else { return Ok(first_try.ok()) };
+    let miss = match memtable.read().page(request, at) {
+        Err(miss) => miss,
+        page => return Ok(page.ok()),
+    };
     let disk_revision = memtable.read().disk_revision;
-    if at < disk_revision || request.projection != Projection::Full || !should_cache(core) {
+    if matches!(miss, PageMiss::Unsuitable)
+        || at < disk_revision
+        || request.projection != Projection::Full
+        || !should_cache(core)
+    {
         return Ok(None);
     }
+    let (mut from, mut wanted) = match miss {
+        PageMiss::From(from, wanted) => (from, wanted),
+        PageMiss::Before(end) => {
+            return reversed_page(memtable, view.covering(disk_revision)?, request, at, end);
+        }
+        PageMiss::Unsuitable => return Ok(None),
+    };
     for _ in 0..PAGE_BLOCKS_MAX {
         cache_block(memtable, view.covering(disk_revision)?, &from)?;
         let memtable = memtable.read();
@@ -76,13 +89,41 @@ pub(super) fn page(
     Ok(memtable.read().page(request, at).ok())
 }
 
+/// Like [`page`], for a descending one that lacks the keys before `end`.
+fn reversed_page(
+    memtable: &RwLock<Memtable>,
+    view: &DiskView<'_>,
+    request: &ScanRequest,
+    at: Revision,
+    mut end: Bytes,
+) -> Result<Option<ScanPage>, StateError> {
+    for _ in 0..PAGE_BLOCKS_MAX {
+        let Some(gap) = memtable.read().block_gap_before(&end) else { break };
+        cache_in_gap(memtable, view, gap, &end)?;
+        match memtable.read().page(request, at) {
+            Err(PageMiss::Before(next)) if next < end => end = next,
+            page => return Ok(page.ok()),
+        }
+    }
+    Ok(None)
+}
+
 /// Caches a block around a key, unless there is one.
 fn cache_block(
     memtable: &RwLock<Memtable>,
     view: &DiskView<'_>,
     key: &[u8],
 ) -> Result<(), StateError> {
-    let Some(mut range) = memtable.read().block_gap(key) else { return Ok(()) };
+    let gap = memtable.read().block_gap(key);
+    gap.map_or(Ok(()), |gap| cache_in_gap(memtable, view, gap, key))
+}
+
+fn cache_in_gap(
+    memtable: &RwLock<Memtable>,
+    view: &DiskView<'_>,
+    mut range: KeyRange,
+    key: &[u8],
+) -> Result<(), StateError> {
     // Blocks that began at the keys which were missed would leave ever smaller gaps before them.
     let before = KeyRange::half_open(range.start.clone(), Bytes::copy_from_slice(key));
     if !before.is_empty()

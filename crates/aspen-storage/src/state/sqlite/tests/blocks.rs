@@ -16,7 +16,7 @@ fn open(dir: &tempfile::TempDir) -> std::sync::Arc<SqliteStateMachine> {
 
 #[tokio::test]
 async fn blocks_below_any_changes_answer_as_the_model() {
-    let mut from_blocks = 0;
+    let mut from_blocks = [0; 2];
     for seed in 0..6 {
         let dir = tempfile::tempdir().unwrap();
         let (machine, mut model, mut work) =
@@ -30,15 +30,16 @@ async fn blocks_below_any_changes_answer_as_the_model() {
             }
             let at = some_revision(&model, &mut work).filter(|_| step % 3 == 0);
             compare(&machine, &model, &mut work, at).await;
-            let request = ScanRequest::new(work.range());
+            let order = [ScanOrder::Forward, ScanOrder::Reverse][step % 2];
+            let request = ScanRequest { order, limit: 20, ..ScanRequest::new(work.range()) };
             let page = machine.core.memtable.read().page(&request, machine.revision());
             if let Ok(page) = page {
                 assert_eq!(page, model.scan(&request, None).unwrap());
-                from_blocks += 1;
+                from_blocks[step % 2] += 1;
             }
         }
     }
-    assert!(from_blocks > 50, "{from_blocks}");
+    assert!(from_blocks.iter().all(|pages| *pages > 25), "{from_blocks:?}");
 }
 
 #[tokio::test]
