@@ -1282,7 +1282,7 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
     put:
       operationId: createTimeSeries
-      summary: Create a collection with the default roll-ups
+      summary: Create a collection
       requestBody:
         required: false
         content:
@@ -1290,7 +1290,12 @@ paths:
             schema:
               type: object
               properties:
-                retain: {type: string, description: 'The age at which /expire deletes points, such as 30d.'}
+                retain: {type: string, description: 'The age at which points expire, such as 30d.'}
+                rollups:
+                  type: array
+                  items: {type: string}
+                  description: Widths with an optional retention, such as 5m=90d or 1h.
+                percentiles: {type: boolean, default: true}
               additionalProperties: false
       responses:
         '200':
@@ -1329,6 +1334,93 @@ paths:
                 properties: {points: {type: integer}, too_old: {type: integer}}
         default: {$ref: '#/components/responses/Problem'}
 
+  /v1/timeseries/{name}/drop:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: dropSeries
+      summary: Drop series with their points
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [metric]
+              properties:
+                metric: {type: string}
+                where: {type: array, items: {type: string}}
+              additionalProperties: false
+            example: {metric: other}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [dropped]
+                properties: {dropped: {type: integer}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/timeseries/{name}/latest:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: latestPoints
+      summary: Read the latest point of each series
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [metric]
+              properties:
+                metric: {type: string}
+                where: {type: array, items: {type: string}}
+              additionalProperties: false
+            example: {metric: total}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [series]
+                properties: {series: {type: array, items: {$ref: '#/components/schemas/Series'}}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/timeseries/{name}/retention:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/namespace'}
+    put:
+      operationId: setRetention
+      summary: Change how long points are kept
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [retain]
+              properties:
+                retain: {type: string, description: 'Such as 30d, or forever.'}
+              additionalProperties: false
+            example: {retain: 30d}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/JsonObject'
+        default: {$ref: '#/components/responses/Problem'}
+
   /v1/timeseries/{name}/expire:
     parameters:
     - {$ref: '#/components/parameters/path_name'}
@@ -1336,7 +1428,7 @@ paths:
     post:
       operationId: expirePoints
       summary: Delete the points that are past their retention
-      description: Call it regularly. It is safe to repeat, and finishes an interrupted run.
+      description: Writes do this step by step. It is safe to repeat, and finishes an interrupted run.
       responses:
         '200':
           description: The numbers of series that had expired data, and of deleted keys.
@@ -1375,10 +1467,14 @@ paths:
                   $ref: '#/components/schemas/Integer'
                   description: Exclusive. Now, by default.
                 window: {type: string, description: Such as 5m or 1mo.}
+                zone: {type: string, description: 'The time zone of the windows, such as Europe/Berlin.'}
+                fill:
+                  type: [string, number]
+                  description: The values of empty windows. A number, or the string null, previous or linear.
                 aggregate:
                   type: array
                   items: {type: string}
-                  description: count, sum, avg (the default), min, max, first, last, rate, or one like p99.
+                  description: count, sum, avg (the default), min, max, first, last, rate, increase, or one like p99.
                 by: {type: array, items: {type: string}}
                 by_series: {type: boolean}
               additionalProperties: false

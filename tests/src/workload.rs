@@ -55,6 +55,7 @@ mod sideband;
 mod snapshot;
 mod stop;
 mod tally;
+mod time_series;
 mod transactions;
 mod watching;
 mod write_during_read;
@@ -94,6 +95,7 @@ use sharded_ring::ShardedRing;
 use sharded_watch::ShardedWatch;
 use shop::Shop;
 use sideband::Sideband;
+use time_series::TimeSeriesWorkload;
 use transactions::Transactions;
 use watching::WatchWorkload;
 use write_during_read::WriteDuringRead;
@@ -185,6 +187,7 @@ pub fn all() -> Vec<Arc<dyn Workload>> {
     #[cfg(madsim)]
     workloads.push(Arc::new(expiry::ExpiryWorkload::default()));
     workloads.push(Arc::new(Shop::default()));
+    workloads.push(Arc::new(TimeSeriesWorkload::default()));
     workloads
 }
 

@@ -23,28 +23,69 @@
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
-use aspen_layers::time_series::{
-    self as layer, Query, READ_POINTS_MAX, TimeSeriesError, TimeSeriesOptions,
-};
+use aspen_layers::time_series::{self as layer, READ_POINTS_MAX, TimeSeriesError};
 
-pub use aspen_layers::time_series::{Aggregate, Expired, Point, PointBatch, Selector, Series};
+pub use aspen_layers::time_series::{
+    Aggregate, Expired, Fill, Group, Matcher, Point, PointBatch, Query, RollupOptions, Selector,
+    Series, TimeSeriesOptions, Window,
+};
 
 use crate::{Aspen, Error, Result, Transaction};
 
 impl Aspen {
     /// Opens a collection of time series, creating it if needed. A new one keeps all its points.
     pub async fn time_series(&self, name: &str) -> Result<TimeSeries> {
+        self.open_time_series(name, TimeSeriesOptions::default()).await
+    }
+
+    /// Opens a collection of time series, creating it with these options if needed.
+    ///
+    /// # Errors
+    /// If it exists with other options. They are not applied, because that could delete points.
+    pub async fn time_series_with(
+        &self,
+        name: &str,
+        options: TimeSeriesOptions,
+    ) -> Result<TimeSeries> {
+        options.validate()?;
+        let opened = self.open_time_series(name, options.clone()).await?;
+        let meaning = |it: &TimeSeriesOptions| {
+            let widths: Vec<_> = it.rollups.iter().map(|rollup| rollup.width_ns).collect();
+            (it.kept_ns(), widths, it.bucket_ns, it.percentiles)
+        };
+        match opened.series.options() {
+            stored if meaning(stored) == meaning(&options) => Ok(opened),
+            stored => Err(Error::invalid(format!(
+                "time series collection {name:?} exists with other options, {stored:?}; open it \
+                 without options, and call set_retention to change its retention"
+            ))),
+        }
+    }
+
+    async fn open_time_series(&self, name: &str, options: TimeSeriesOptions) -> Result<TimeSeries> {
         let layer = &self.unless_closed()?.layers.time_series;
         let series = match layer.open(name).await {
-            Err(TimeSeriesError::Missing { .. }) => {
-                match layer.create(name, TimeSeriesOptions::default()).await {
-                    Err(TimeSeriesError::Exists { .. }) => layer.open(name).await,
-                    created => created,
-                }
-            }
+            Err(TimeSeriesError::Missing { .. }) => match layer.create(name, options).await {
+                Err(TimeSeriesError::Exists { .. }) => layer.open(name).await,
+                created => created,
+            },
             opened => opened,
         };
         Ok(TimeSeries { series: series?, db: self.clone() })
+    }
+
+    /// Returns the names of the collections of time series, in order.
+    pub async fn time_series_names(&self) -> Result<Vec<String>> {
+        Ok(self.if_open()?.layers.time_series.list().await?)
+    }
+
+    /// Drops a collection of time series, and returns whether it existed. If it is interrupted,
+    /// call it again.
+    pub async fn drop_time_series(&self, name: &str) -> Result<bool> {
+        match self.if_open()?.layers.time_series.remove(name).await {
+            Err(TimeSeriesError::Missing { .. }) => Ok(false),
+            removed => Ok(removed.map(|()| true)?),
+        }
     }
 }
 
@@ -57,8 +98,7 @@ impl Transaction {
 
 /// A collection of time series in a transaction; see [`Transaction::time_series`].
 ///
-/// Transactions that write the same series commit one at a time. After a write has failed or was
-/// cancelled, the transaction cannot commit.
+/// After a write has failed or was cancelled, the transaction cannot commit.
 #[derive(Clone, Debug)]
 pub struct TransactionTimeSeries {
     series: layer::TimeSeries,
@@ -105,7 +145,7 @@ impl TimeSeries {
     /// may be stored; recording them again is safe.
     ///
     /// # Errors
-    /// Also if points are older than the collection's retention.
+    /// Also if points are from a time that the retention has deleted. Then none is stored.
     pub async fn record_all<'a>(
         &self,
         points: impl IntoIterator<Item = (&'a Series, SystemTime, f64)>,
@@ -117,6 +157,7 @@ impl TimeSeries {
     /// Like [`TimeSeries::record_all`], for a batch that may also append points. Recording such a
     /// point again stores it twice.
     pub async fn record_batch(&self, batch: PointBatch) -> Result<()> {
+        self.if_open()?.check_retained(&batch).await?;
         let is_many = batch.len() > 1;
         let partly = |error: Error| {
             let may_have_applied = is_many || error.may_have_applied();
@@ -140,11 +181,9 @@ impl TimeSeries {
         times: Range<SystemTime>,
     ) -> Result<Vec<(SystemTime, f64)>> {
         let times = to_nanos(times.start)..to_nanos(times.end);
-        let found =
-            self.if_open()?.points(&Selector::of_series(series), times, READ_POINTS_MAX).await?;
-        // The selector also matches series that have more tags.
-        let found = found.into_iter().find(|(other, _)| other == series);
-        let points = found.map(|(_, points)| points).unwrap_or_default();
+        let mut found =
+            self.if_open()?.points(&Selector::only(series), times, READ_POINTS_MAX).await?;
+        let points = found.pop().map(|(_, points)| points).unwrap_or_default();
         if points.len() >= READ_POINTS_MAX {
             let message =
                 format!("the range has {READ_POINTS_MAX} points or more (READ_POINTS_MAX)");
@@ -153,8 +192,32 @@ impl TimeSeries {
         Ok(points.into_iter().map(|point| (to_time(point.at_ns), point.value)).collect())
     }
 
-    /// Aggregates the selected series over windows, which start at multiples of `window` since the
-    /// Unix epoch. Returns the start and the result of each window that has one.
+    /// Returns the latest point of each selected series, whatever its history.
+    pub async fn latest(&self, selector: &Selector) -> Result<Vec<(Series, SystemTime, f64)>> {
+        let found = self.if_open()?.latest(selector).await?.into_iter();
+        Ok(found.map(|(series, point)| (series, to_time(point.at_ns), point.value)).collect())
+    }
+
+    /// Runs a query, which can have groups, several aggregates, a time zone and filled gaps.
+    ///
+    /// # Errors
+    /// Also if the retention has removed points that the result depends on.
+    pub async fn query(&self, query: &Query) -> Result<Vec<Group>> {
+        Ok(self.if_open()?.query(query).await?)
+    }
+
+    /// Returns the selected series, in order.
+    pub async fn series(&self, selector: &Selector) -> Result<Vec<Series>> {
+        Ok(self.if_open()?.series(selector).await?)
+    }
+
+    /// Drops the selected series with their points, and returns their number.
+    pub async fn drop_series(&self, selector: &Selector) -> Result<u64> {
+        Ok(self.if_open()?.drop_series(selector).await?)
+    }
+
+    /// Runs a [query](TimeSeries::query) of one aggregate over all selected series. Returns the start
+    /// and the result of each window that has one.
     pub async fn aggregate(
         &self,
         selector: Selector,
@@ -164,15 +227,13 @@ impl TimeSeries {
     ) -> Result<Vec<(SystemTime, f64)>> {
         let query = Query::new(selector, to_nanos(times.start), to_nanos(times.end));
         let query = query.windows(saturating_nanos(window)).aggregates([aggregate]);
-        let windows =
-            self.if_open()?.query(&query).await?.into_iter().flat_map(|group| group.windows);
-        let result =
-            |window: layer::Window| Some((to_time(window.start_ns), (*window.values.first()?)?));
+        let windows = self.query(&query).await?.into_iter().flat_map(|group| group.windows);
+        let result = |window: Window| Some((to_time(window.start_ns), (*window.values.first()?)?));
         Ok(windows.filter_map(result).collect())
     }
 
-    /// Sets how long points are kept; `None` keeps them forever. Roll-ups keep their own retention.
-    /// Nothing is deleted until [`TimeSeries::expire`] runs.
+    /// Sets how long points are kept; `None` keeps them forever. By default, the roll-up by
+    /// minute is kept as long, and that by hour forever. Later writes delete what has expired.
     pub async fn set_retention(&self, retention: Option<Duration>) -> Result<()> {
         if retention.is_some_and(|retention| retention.is_zero()) {
             return Err(Error::invalid("the retention must be longer than zero"));
@@ -180,13 +241,13 @@ impl TimeSeries {
         Ok(self.if_open()?.set_retention(retention.map(saturating_nanos)).await?)
     }
 
-    /// Deletes the buckets (days, by default) that are past their retention. Call it regularly. It
-    /// is safe in several processes at once, and the next call finishes an interrupted one.
+    /// Deletes the buckets (days, by default) that are past their retention. Writes do that
+    /// step by step, so only a collection without writes needs it.
     pub async fn expire(&self) -> Result<Expired> {
         Ok(self.if_open()?.expire_now().await?)
     }
 
-    /// Returns the underlying collection, for grouping by tag and removing series.
+    /// Returns the underlying collection, for pages of points.
     pub fn raw(&self) -> &layer::TimeSeries {
         &self.series
     }

@@ -2,6 +2,9 @@
 
 mod cell_formats;
 mod column_choice;
+mod influx;
+mod line_protocol;
+mod local_time;
 mod numbers;
 mod point_columns;
 mod point_rules;

@@ -36,7 +36,7 @@ pub use import::{Item, Position};
 pub use ingest::{IngestSettings, IngestTotals, ingest_file};
 pub use observer::{ImportEvent, ImportObserver, ImportStage};
 pub use time::dates::DateOrder;
-pub use time::{TimeUnit, parse_time};
+pub use time::{TimeUnit, parse_time, parse_time_in};
 #[doc(hidden)]
 pub use {
     file_import::path_segments,

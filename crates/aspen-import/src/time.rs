@@ -5,6 +5,7 @@ mod month_names;
 mod rfc3339;
 
 use jiff::Timestamp;
+use jiff::tz::{Offset, TimeZone};
 
 use crate::ImportError;
 
@@ -64,6 +65,30 @@ pub fn parse_time(text: &str) -> Result<i64, ImportError> {
     })
 }
 
+/// Like [`parse_time`], but a time without an offset is in a zone such as `Europe/Berlin`, if given.
+///
+/// # Errors
+/// Also if there is no such zone.
+pub fn parse_time_in(text: &str, zone: Option<&str>) -> Result<i64, ImportError> {
+    let (at_ns, zone) = (parse_time(text)?, zone.map(zone_named).transpose()?);
+    let is_local = dates::compact(text).is_some() || dates::lacks_offset(text, None);
+    let in_zone = zone.filter(|_| is_local).and_then(|zone| {
+        let civil = Offset::UTC.to_datetime(Timestamp::from_nanosecond(at_ns.into()).ok()?);
+        zone.to_timestamp(civil).ok()?.as_nanosecond().try_into().ok()
+    });
+    Ok(in_zone.unwrap_or(at_ns))
+}
+
+pub(crate) fn zone_named(name: &str) -> Result<TimeZone, ImportError> {
+    TimeZone::get(name).map_err(|error| ImportError::Invalid(format!("--zone: {error}")))
+}
+
+/// Returns the unit in which a number is a usual time.
+pub(crate) fn usual_unit(text: &str) -> Option<TimeUnit> {
+    let number = Decimal::parse(text.trim())?;
+    TimeUnit::ALL.into_iter().find(|unit| is_usual(number, *unit))
+}
+
 fn unknown(text: &str) -> String {
     format!("time {text:?} is neither a number nor RFC 3339, like 2024-05-01T12:00:00+02:00")
 }
@@ -104,14 +129,15 @@ pub(crate) fn doubt(text: &str, at_ns: i64, unit: TimeUnit) -> Option<String> {
 
 /// The unit in which a number is a usual time.
 fn meant(number: Decimal, unit: TimeUnit) -> Option<&'static str> {
-    let others = TimeUnit::ALL.into_iter().filter(|other| *other != unit);
-    let mut others = others.map(TimeUnit::name_and_power);
-    let is_usual = |power| {
-        // The fraction does not matter here.
-        let whole = number.times_ten_to(power).or_else(|| number.whole().times_ten_to(power));
-        whole.is_some_and(|at_ns| USUAL_NS.contains(&at_ns))
-    };
-    others.find(|(_, power)| is_usual(*power)).map(|(name, _)| name)
+    let mut others = TimeUnit::ALL.into_iter().filter(|other| *other != unit);
+    others.find(|other| is_usual(number, *other)).map(|other| other.name_and_power().0)
+}
+
+fn is_usual(number: Decimal, unit: TimeUnit) -> bool {
+    let (_, power) = unit.name_and_power();
+    // The fraction does not matter here.
+    let whole = number.times_ten_to(power).or_else(|| number.whole().times_ten_to(power));
+    whole.is_some_and(|at_ns| USUAL_NS.contains(&at_ns))
 }
 
 /// A decimal number, exactly: digits, and the power of ten that they count.

@@ -1,13 +1,13 @@
 //! The text and JSON forms of time series queries and their results.
 
-use aspen_layers::time_series::{Aggregate, Group, Point, Series};
+use aspen_layers::time_series::{Aggregate, Group, Point, RollupOptions, Series};
 use serde_json::{Map, Value as Json, json};
 
 use crate::Dialect;
 use crate::duration::parse_time;
 
-const AGGREGATES: &str =
-    "unknown aggregate; use count, sum, avg, min, max, first, last, rate, or one like p99";
+const AGGREGATES: &str = "unknown aggregate; use count, sum, avg, min, max, first, last, rate, \
+                          increase, or one like p99";
 
 /// Parses `500ms`, `1m`, `1h 30m` or `7d` into nanoseconds.
 pub fn parse_width(text: &str) -> Result<i64, String> {
@@ -17,12 +17,23 @@ pub fn parse_width(text: &str) -> Result<i64, String> {
     }
 }
 
+/// Parses a duration or `forever`, which gives `None`.
+pub fn parse_retention(text: &str) -> Result<Option<i64>, String> {
+    (text != "forever").then(|| parse_width(text)).transpose()
+}
+
+/// Parses a roll-up's width and optional retention: `1h`, or `1m=90d`.
+pub fn parse_rollup(text: &str) -> Result<RollupOptions, String> {
+    let (width, retention) = text.split_once('=').unwrap_or((text, "forever"));
+    Ok(RollupOptions { width_ns: parse_width(width)?, retention_ns: parse_retention(retention)? })
+}
+
 /// The width of a query's windows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WindowWidth {
     /// A fixed duration.
     Nanoseconds(i64),
-    /// Calendar months in UTC.
+    /// Calendar months.
     Months(u16),
 }
 

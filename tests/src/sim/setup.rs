@@ -205,7 +205,8 @@ fn shards(random: &SeededRandom, workload: &str) -> u16 {
         return 2 + random.below(3) as u16;
     }
     // The keys of these usually span many partitions.
-    let several_one_in = if matches!(workload, "indexes" | "contention" | "shop") { 2 } else { 4 };
+    let several_one_in =
+        if matches!(workload, "indexes" | "contention" | "shop" | "time_series") { 2 } else { 4 };
     if OF_ONE_SHARD.contains(&workload) || !random.one_in(several_one_in) {
         return 1;
     }

@@ -93,7 +93,7 @@ impl Indexes {
             let id = context.client.0 * RECORDS + (first + place) % RECORDS;
             changes.insert(id, (!random.one_in(4)).then(|| Item::draw(random)));
         }
-        let (inserts, guessing) = (random.one_in(3), items.database().guessing());
+        let (inserts, guessing) = (random.one_in(5), items.database().guessing());
         let database = if random.one_in(4) { items.database() } else { &guessing };
         let run = database.run_committed(async |tx| {
             let change = |(id, item): (&u64, &Option<Item>)| match item {

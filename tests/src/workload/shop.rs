@@ -7,7 +7,7 @@
 //! Invariant: every order gets exactly one shipment and one point, no job arrives early, and a view
 //! that is built from the change feed equals the collection.
 
-mod failure;
+pub(super) mod failure;
 mod layers;
 mod view;
 

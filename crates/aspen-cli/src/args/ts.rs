@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use aspen_import::{DateOrder, IngestSettings, TimeUnit};
-use aspen_layers::time_series::{Aggregate, BATCH_POINTS_MAX};
+use aspen_layers::time_series::{Aggregate, BATCH_POINTS_MAX, Fill, RollupOptions};
 use aspen_text::tag_condition::TagCondition;
-use aspen_text::time_series::{WindowWidth, parse_aggregate, parse_width, parse_window};
+use aspen_text::time_series::{
+    WindowWidth, parse_aggregate, parse_retention, parse_rollup, parse_width, parse_window,
+};
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::data::parse_separator;
@@ -13,22 +15,22 @@ use super::data::parse_separator;
 const POINTS: &str = "\
 Input may be gzipped. A time is a number of --unit since 1970, optionally with a fraction,
 RFC 3339 (2024-05-01T12:00:00+02:00), or a date with an optional time (2024-05-01, 20240501,
-1.5.2024 12:00, 5/1/2024 1:00 PM, May 1 2024, 2024-05, 2024). It is UTC if there is no offset. The
-order of dates and the decimal mark are detected from the first 256 KiB; if that is ambiguous, pass
-the flag.
+1.5.2024 12:00, 5/1/2024 1:00 PM, May 1 2024, 2024-05, 2024). Without an offset, it is in --zone or
+UTC. The unit, the order of dates and the decimal mark are detected from the first 256 KiB; if that
+is ambiguous, pass the flag.
   csv    separated by commas, semicolons or tabs, with a header row. If it has columns named time
          and value, every column other than these and metric is a tag. Otherwise, the only column
          of dates is the time, each numeric column is a metric, and the rest are tags. An empty
          cell means the series lacks that tag.
-         InfluxDB's annotated CSV is also accepted; the metric is then measurement_field.
   jsonl  {\"time\": …, \"value\": …, \"metric\": …, \"tags\": {\"host\": \"a\"}}
+InfluxDB's annotated CSV and line protocol are detected; the metric is then measurement_field.
 If points in a series have the same time, the last one wins. Ingesting the same data again
 changes nothing.";
 
 const TIMES: &str = "\
 Times: RFC 3339 (2024-05-01T12:00:00Z), a date (2024-05-01, May 1 2024, 2024-05, 2024), nanoseconds
 since 1970, now, or relative to now (-1h, -7d).
-Aggregates: count, sum, avg, min, max, first, last, rate, and percentiles such as p50 or p99.9.
+Aggregates: count, sum, avg, min, max, first, last, rate, increase, and percentiles such as p99.
 Tags: host=a, host=a,b (any of these), host!=a, host (has the tag), !host (lacks the tag).
 Quote a value that has a comma: 'site=\"Marlow, North\"'.";
 
@@ -45,6 +47,9 @@ pub(crate) enum TsCommand {
     /// Query windowed aggregates or raw points.
     #[command(after_help = TIMES)]
     Query(TsQueryArgs),
+    /// Show the latest point of each series.
+    #[command(after_help = TIMES)]
+    Latest(LatestArgs),
     /// List the series of a collection.
     #[command(after_help = TIMES)]
     Series(SeriesArgs),
@@ -63,27 +68,20 @@ pub(crate) struct TsCreateArgs {
     /// The time span of each bucket. Expired points are deleted a whole bucket at a time.
     #[arg(long, default_value = "1d", value_parser = parse_width)]
     pub(crate) bucket: i64,
-    /// How long to keep points (default: forever). Only `ts retention --run` deletes them.
+    /// How long to keep points (default: forever).
     #[arg(long, value_name = "TIME", value_parser = parse_width)]
     pub(crate) retain: Option<i64>,
     /// Maintain a roll-up with this window width and optional retention period (1m, or 1m=90d).
-    /// List roll-ups from narrowest to widest. By default, 1m and 1h roll-ups are kept forever.
+    /// List roll-ups from narrowest to widest. By default, 1m is kept as long as the points, and
+    /// 1h forever.
     #[arg(long, value_name = "WIDTH[=TIME]", value_parser = parse_rollup)]
-    pub(crate) rollup: Vec<RollupArg>,
+    pub(crate) rollup: Vec<RollupOptions>,
     /// Disable roll-ups.
     #[arg(long, conflicts_with = "rollup")]
     pub(crate) no_rollups: bool,
     /// Omit percentile data from roll-ups. Percentiles are then computed from raw points.
     #[arg(long)]
     pub(crate) no_percentiles: bool,
-}
-
-/// A roll-up as it is typed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RollupArg {
-    pub(crate) width_ns: i64,
-    /// Outer: whether one was given; inner: none for ever.
-    pub(crate) retention_ns: Option<Option<i64>>,
 }
 
 /// `ts ingest`
@@ -114,9 +112,12 @@ pub(crate) struct IngestArgs {
     /// Use no column as a tag.
     #[arg(long, conflicts_with = "tag_column")]
     pub(crate) no_tags: bool,
-    /// The unit of numeric timestamps (default: nanoseconds).
+    /// The unit of numeric timestamps (default: detected, or else nanoseconds).
     #[arg(long)]
     pub(crate) unit: Option<TimeUnit>,
+    /// The time zone of times without an offset, such as Europe/Berlin (default: UTC).
+    #[arg(long)]
+    pub(crate) zone: Option<String>,
     /// The field separator for csv: a character, or `tab` (default: detected from the first rows).
     #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     pub(crate) separator: Option<u8>,
@@ -171,14 +172,20 @@ pub(crate) struct TsQueryArgs {
     pub(crate) metric: String,
     #[command(flatten)]
     pub(crate) selector: SelectorArgs,
-    /// The start of the time range, inclusive.
-    #[arg(long, default_value = "-1h", allow_hyphen_values = true)]
-    pub(crate) from: String,
-    /// The end of the time range, exclusive.
-    #[arg(long, default_value = "now", allow_hyphen_values = true)]
-    pub(crate) to: String,
-    /// The window width: a duration (5m, 1d), or calendar months or years in UTC (1mo or 1M, 3mo,
-    /// 1y). By default, a single window covers the whole time range.
+    /// The start of the time range, inclusive (default: the first point, or -1h on a terminal).
+    #[arg(long, allow_hyphen_values = true)]
+    pub(crate) from: Option<String>,
+    /// The end of the time range, exclusive (default: after the last point).
+    #[arg(long, allow_hyphen_values = true)]
+    pub(crate) to: Option<String>,
+    /// The time zone of the windows, and of times without an offset, such as Europe/Berlin.
+    #[arg(long)]
+    pub(crate) zone: Option<String>,
+    /// Show windows without points too, with a number, null, previous or linear values.
+    #[arg(long, allow_hyphen_values = true, requires = "window")]
+    pub(crate) fill: Option<Fill>,
+    /// The window width: a duration (5m, 1d, 1w), or calendar months or years (1mo or 1M, 3mo, 1y).
+    /// By default, a single window covers the whole time range.
     #[arg(long, value_parser = parse_window)]
     pub(crate) window: Option<WindowWidth>,
     /// Comma-separated aggregates to compute for each window.
@@ -193,13 +200,24 @@ pub(crate) struct TsQueryArgs {
     /// Read raw points instead of roll-ups.
     #[arg(long)]
     pub(crate) no_rollups: bool,
-    /// Print raw points, up to LIMIT per series.
-    #[arg(long, value_name = "LIMIT", num_args = 0..=1, default_missing_value = "1000")]
+    /// Print raw points, up to LIMIT per series (default: all, or 1000 on a terminal).
+    #[arg(long, value_name = "LIMIT")]
     #[arg(conflicts_with_all = ["window", "aggregate", "by", "by_series", "plot"])]
-    pub(crate) points: Option<usize>,
+    pub(crate) points: Option<Option<usize>>,
     /// Plot the first aggregate over time.
     #[arg(long)]
     pub(crate) plot: bool,
+}
+
+/// `ts latest`
+#[derive(Debug, Args)]
+pub(crate) struct LatestArgs {
+    /// The collection name.
+    pub(crate) name: String,
+    /// The metric.
+    pub(crate) metric: String,
+    #[command(flatten)]
+    pub(crate) selector: SelectorArgs,
 }
 
 /// `ts series`
@@ -219,12 +237,12 @@ pub(crate) struct RetentionArgs {
     /// The collection name.
     pub(crate) name: String,
     /// Set the retention period for points: a duration, or `forever`.
-    #[arg(long, value_name = "TIME", value_parser = parse_retention)]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_retention(text).map(Retention))]
     pub(crate) points: Option<Retention>,
     /// Set the retention period for the roll-up of this width (1m=90d, 1h=forever).
-    #[arg(long, value_name = "WIDTH=TIME", value_parser = parse_rollup)]
-    pub(crate) rollup: Vec<RollupArg>,
-    /// Delete expired points now.
+    #[arg(long, value_name = "WIDTH=TIME", value_parser = parse_rollup_retention)]
+    pub(crate) rollup: Vec<RollupOptions>,
+    /// Delete expired points now. Writes do that step by step.
     #[arg(long)]
     pub(crate) run: bool,
 }
@@ -248,19 +266,9 @@ pub(crate) struct DropArgs {
     pub(crate) all: bool,
 }
 
-fn parse_retention(text: &str) -> Result<Retention, String> {
-    match text {
-        "forever" => Ok(Retention(None)),
-        text => parse_width(text).map(Some).map(Retention),
-    }
-}
-
-fn parse_rollup(text: &str) -> Result<RollupArg, String> {
-    let (width, retention) = match text.split_once('=') {
-        Some((width, retention)) => (width, Some(parse_retention(retention)?.0)),
-        None => (text, None),
-    };
-    Ok(RollupArg { width_ns: parse_width(width)?, retention_ns: retention })
+fn parse_rollup_retention(text: &str) -> Result<RollupOptions, String> {
+    text.contains('=').ok_or("specify the roll-up's retention as WIDTH=TIME")?;
+    parse_rollup(text)
 }
 
 #[cfg(test)]
@@ -274,7 +282,7 @@ mod tests {
         assert!(parse_aggregate("median").is_err());
         assert_eq!(parse_width("1h 30m"), Ok(5_400_000_000_000));
         assert!(parse_width("0s").is_err());
-        let expected = RollupArg { width_ns: 60_000_000_000, retention_ns: Some(None) };
+        let expected = RollupOptions::of_width(60_000_000_000);
         assert_eq!(parse_rollup("1m=forever"), Ok(expected));
     }
 }

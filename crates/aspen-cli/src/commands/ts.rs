@@ -31,6 +31,7 @@ pub(super) async fn run(
         TsCommand::List => manage::list(&layer, output).await,
         TsCommand::Ingest(args) => ingest::ingest(&layer, args, output).await,
         TsCommand::Query(args) => query::query(&layer, args, output).await,
+        TsCommand::Latest(args) => query::latest(&layer, args, output).await,
         TsCommand::Series(args) => manage::series(&layer, args, output).await,
         TsCommand::Retention(args) => manage::retention(&layer, args, output).await,
         TsCommand::Drop(args) => manage::drop(&layer, args, output).await,

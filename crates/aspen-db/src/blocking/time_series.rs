@@ -5,12 +5,24 @@ use std::time::{Duration, SystemTime};
 
 use super::{Aspen, Transaction, blocking, wait};
 use crate::Result;
-use crate::time_series::{self, Aggregate, Expired, PointBatch, Selector, Series};
+use crate::time_series::{
+    self, Aggregate, Expired, Group, PointBatch, Query, Selector, Series, TimeSeriesOptions,
+};
 
 impl Aspen {
     /// See [`crate::Aspen::time_series`].
     pub fn time_series(&self, name: &str) -> Result<TimeSeries> {
         wait(self.0.time_series(name)).map(TimeSeries)
+    }
+
+    /// See [`crate::Aspen::time_series_with`].
+    pub fn time_series_with(&self, name: &str, options: TimeSeriesOptions) -> Result<TimeSeries> {
+        wait(self.0.time_series_with(name, options)).map(TimeSeries)
+    }
+
+    blocking! { "crate::Aspen":
+        fn time_series_names() -> Vec<String>;
+        fn drop_time_series(name: &str) -> bool;
     }
 }
 
@@ -34,6 +46,10 @@ impl TimeSeries {
         fn aggregate(
             selector: Selector, times: Range<SystemTime>, window: Duration, aggregate: Aggregate
         ) -> Vec<(SystemTime, f64)>;
+        fn latest(selector: &Selector) -> Vec<(Series, SystemTime, f64)>;
+        fn query(query: &Query) -> Vec<Group>;
+        fn series(selector: &Selector) -> Vec<Series>;
+        fn drop_series(selector: &Selector) -> u64;
         fn set_retention(retention: Option<Duration>) -> ();
         fn expire() -> Expired;
     }

@@ -74,7 +74,9 @@ async fn count_requests(nodes: u64, shards: u16) -> Result<()> {
     users.insert_many(&(0..300).map(user).collect::<Vec<_>>()).await?;
 
     let finds = async |query: Query, expected: Vec<User>| {
-        assert_eq!(users.find(query).all().await?, expected);
+        let mut found = users.find(query).all().await?;
+        found.sort_by_key(|user| user.id);
+        assert_eq!(found, expected);
         Ok(())
     };
     let by_id = async |id| finds(field("id").eq(id).into(), vec![user(id)]).await;
@@ -180,8 +182,7 @@ async fn a_pointer_leads_to_no_key_outside_a_scope() -> Result<()> {
     let reply = scoped.client().gather(&request(KeyRange::prefix("app/")), None).await?.unwrap();
     let found: Vec<Key> = reply.found.into_iter().map(|entry| entry.key).collect();
     assert_eq!((found, reply.absent), (vec![Key::new("app/own")?], Vec::new()));
-    let refused = scoped.client().gather(&request(KeyRange::all()), None).await.unwrap_err();
-    assert_eq!(aspen_db::Error::from(refused).kind(), aspen_db::ErrorKind::Denied);
+    assert_eq!(scoped.client().gather(&request(KeyRange::all()), None).await?, None);
     cluster.shutdown().await;
     Ok(())
 }

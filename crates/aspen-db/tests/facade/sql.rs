@@ -239,12 +239,14 @@ async fn a_collection_without_a_field_list_is_sampled() {
     let list = stored.subspace().in_one_partition().pack(&(0, "fields")).unwrap();
     assert!(db.get(list.as_bytes()).await.unwrap().is_some());
     db.delete(list.as_bytes()).await.unwrap();
-    for condition in ["_id = 299", "_id = 299 LIMIT 9", "doc = 'pdf'"] {
-        let query = format!("SELECT _doc ->> 'id', _doc ->> 'name', doc FROM c WHERE {condition}");
+    for condition in ["_id = 299", "_id = 299 LIMIT 9", "_doc ->> 'doc' = 'pdf'"] {
+        let fields = "_doc ->> 'id', _doc ->> 'name', _doc ->> 'doc'";
+        let query = format!("SELECT {fields} FROM c WHERE {condition}");
         let found = db.sql(query).await.expect(condition);
         assert_eq!(found.rows(), [[7.into(), "b".into(), "pdf".into()]], "{condition}");
     }
     fails(&db, "SELECT id FROM c WHERE _id = 299", "write _doc ->> 'id'").await;
+    fails(&db, "SELECT doc FROM c WHERE _id = 299", "hides the field `doc`").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

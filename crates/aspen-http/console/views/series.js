@@ -21,15 +21,15 @@ const SPANS = new Map([
   ["Last day", DAY],
   ["Last 30 days", 30 * DAY],
 ]);
-const AGGREGATES = ["avg", "min", "max", "sum", "count", "last", "rate", "p50", "p99"];
+const AGGREGATES = ["avg", "min", "max", "sum", "count", "last", "rate", "increase", "p50", "p99"];
 
 /** From a minute up, these are multiples of the default roll-ups. */
 const WIDTHS = [1000, 10_000, MINUTE, 5 * MINUTE, HOUR, 6 * HOUR, DAY, 7 * DAY, 30 * DAY];
 const WIDEST = 365 * DAY;
 const WINDOWS_MAX = 400;
 
-/** Nearly the store's whole range of times. */
-const TIME_MS_MAX = 280 * WIDEST;
+/** The store's whole range of times. A query from its start covers what the retention has left. */
+const TIME_MS_MAX = 9e12;
 
 /** @param {import("../main.js").Context} context */
 export async function seriesView({ namespace, params, signal }) {
@@ -75,9 +75,28 @@ export async function seriesView({ namespace, params, signal }) {
 }
 
 /** @param {number} from @param {number} to */
-function windowing(from, to) {
-  const width = WIDTHS.find((width) => (to - from) / width <= WINDOWS_MAX) ?? WIDEST;
+function windowing(from, to, narrowest = 0) {
+  const fits = (/** @type {number} */ width) =>
+    width >= narrowest && (to - from) / width <= WINDOWS_MAX;
+  const width = WIDTHS.find(fits) ?? WIDEST;
   return { width, range: { from_ns: `${from}000000`, to_ns: `${to}000000`, window: `${width}ms` } };
+}
+
+/**
+ * Queries a range. Where only roll-ups remain, it asks for whole hours, and then for whole days.
+ * @param {Ask} ask @param {number} from @param {number} to @param {object} body
+ */
+async function askWhole(ask, from, to, body) {
+  for (const step of [1, HOUR]) {
+    const { width, range } = windowing(from - (from % step), Math.ceil(to / step) * step, step);
+    try {
+      return { width, found: await ask({ ...range, ...body }) };
+    } catch (error) {
+      if (!String(error).includes("the retention has removed")) throw error;
+    }
+  }
+  const { width, range } = windowing(from - (from % DAY), Math.ceil(to / DAY) * DAY, DAY);
+  return { width, found: await ask({ ...range, ...body }) };
 }
 
 /** @param {Group["windows"][number]} window */
@@ -90,20 +109,18 @@ function startOf(window) {
  * @param {Ask} ask @returns {Promise<[number, number]>}
  */
 async function extent(ask, from = -TIME_MS_MAX, to = TIME_MS_MAX) {
-  const { width, range } = windowing(from, to);
-  const starts = (await ask({ ...range, aggregate: ["count"] })).flatMap(({ windows }) =>
-    windows.map(startOf),
-  );
+  const { width, found } = await askWhole(ask, from, to, { aggregate: ["count"] });
+  const starts = found.flatMap(({ windows }) => windows.map(startOf));
   if (!starts.length) return [from, to];
   const [first, end] = [Math.min(...starts), Math.max(...starts) + width];
-  return windowing(first, end).width < width ? extent(ask, first, end) : [first, end];
+  return windowing(first, end).width < windowing(from, to).width ? extent(ask, first, end) : [first, end];
 }
 
 /** @param {Ask} ask @param {string} metric @param {string} aggregate @param {number} [span] */
 async function plot(ask, metric, aggregate, span) {
   const [from, to] = span ? [Date.now() - span, Date.now()] : await extent(ask);
-  const { width, range } = windowing(from, to);
-  const found = await ask({ ...range, aggregate: [aggregate], by_series: true });
+  const body = { aggregate: [aggregate], by_series: true };
+  const { width, found } = await askWhole(ask, from, to, body);
   const groups = found.filter(({ windows }) => windows.length);
   if (!groups.length) return empty("No matching points", "Choose a longer range or other tags.");
   /** @type {import("../chart.js").Line[]} */

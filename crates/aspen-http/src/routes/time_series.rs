@@ -4,13 +4,15 @@ use std::ops::Range;
 
 use aspen_core::runtime;
 use aspen_layers::time_series::{
-    Point, PointBatch, Query, Selector, Series, TimeSeries, TimeSeriesLayer, TimeSeriesOptions,
+    Fill, Point, PointBatch, Query, Selector, Series, TimeSeries, TimeSeriesLayer,
+    TimeSeriesOptions,
 };
 use aspen_text::Dialect::Http;
 use aspen_text::fields::{InputError, Object, error};
 use aspen_text::tag_condition::selector;
 use aspen_text::time_series::{
-    WindowWidth, groups_json, parse_aggregate, parse_width, parse_window, points_json, series_json,
+    WindowWidth, groups_json, parse_aggregate, parse_retention, parse_rollup, parse_window,
+    points_json, series_json,
 };
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value as Json, json};
@@ -45,11 +47,45 @@ pub(super) async fn series(call: &Call) -> Result<Reply> {
 
 pub(super) async fn create(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
-    let retain = Object::new("", &body, &["retain"])?.text("retain")?.map(parse_width);
-    let retention_ns = retain.transpose().map_err(|problem| invalid("retain", problem))?;
-    let options = TimeSeriesOptions { retention_ns, ..TimeSeriesOptions::default() };
+    let body = Object::new("", &body, &["retain", "rollups", "percentiles"])?;
+    let mut options = TimeSeriesOptions { retention_ns: retention(&body)?, ..Default::default() };
+    if body.get("rollups").is_some() {
+        let rollups: Result<_, String> =
+            body.texts("rollups")?.iter().map(|text| parse_rollup(text)).collect();
+        options.rollups = rollups.map_err(|problem| invalid("rollups", problem))?;
+    }
+    options.percentiles = body.get("percentiles").is_none() || body.flag("percentiles")?;
     layer(call).create(call.params.required("name")?, options).await?;
     Ok(json!({}).into())
+}
+
+pub(super) async fn set_retention(call: &mut Call) -> Result<Reply> {
+    let body = call.arguments().await?;
+    let body = Object::new("", &body, &["retain"])?;
+    body.required("retain", Object::text)?;
+    open(call).await?.set_retention(retention(&body)?).await?;
+    Ok(json!({}).into())
+}
+
+fn retention(body: &Object<'_>) -> Result<Option<i64>> {
+    let retain = body.text("retain")?.map_or(Ok(None), parse_retention);
+    retain.map_err(|problem| invalid("retain", problem))
+}
+
+pub(super) async fn latest(call: &mut Call) -> Result<Reply> {
+    let body = call.arguments().await?;
+    let (body, collection) = (Object::new("", &body, &["metric", "where"])?, open(call).await?);
+    let found = collection.latest(&selection(&collection, &body).await?.0).await?;
+    let series: Json = found.iter().map(|(it, point)| points_json(it, &[*point], Http)).collect();
+    Ok(Json::from_iter([("series", series)]).into())
+}
+
+pub(super) async fn drop_series(call: &mut Call) -> Result<Reply> {
+    let body = call.arguments().await?;
+    let (body, collection) = (Object::new("", &body, &["metric", "where"])?, open(call).await?);
+    let (selector, _) = selection(&collection, &body).await?;
+    let dropped = collection.drop_series(&selector).await.map_err(Problem::of_partial)?;
+    Ok(json!({"dropped": dropped}).into())
 }
 
 pub(super) async fn remove(call: &Call) -> Result<Reply> {
@@ -65,12 +101,25 @@ pub(super) async fn expire(call: &mut Call) -> Result<Reply> {
 
 pub(super) async fn ingest(call: &mut Call) -> Result<Reply> {
     let batch = parse_batch(&Object::new("", &call.arguments().await?, &["points"])?)?;
-    let ingested = open(call).await?.ingest(batch).await.map_err(Problem::of_partial)?;
+    let collection = open(call).await?;
+    collection.check_retained(&batch).await?;
+    let ingested = collection.ingest(batch).await.map_err(Problem::of_partial)?;
     Ok(json!({"points": ingested.points, "too_old": ingested.too_old}).into())
 }
 
 pub(super) async fn query(call: &mut Call) -> Result<Reply> {
-    let known = ["metric", "where", "from_ns", "to_ns", "window", "aggregate", "by", "by_series"];
+    let known = [
+        "metric",
+        "where",
+        "from_ns",
+        "to_ns",
+        "window",
+        "zone",
+        "fill",
+        "aggregate",
+        "by",
+        "by_series",
+    ];
     let body = call.arguments().await?;
     let body = Object::new("", &body, &known)?;
     let mut names = body.texts("aggregate")?;
@@ -116,6 +165,15 @@ fn parse_query(query: Query, body: &Object<'_>, names: &[String]) -> Result<Quer
         Some(Ok(WindowWidth::Nanoseconds(width))) => query.windows(width),
         Some(Ok(WindowWidth::Months(months))) => query.calendar_months(months),
         Some(Err(problem)) => return Err(invalid("window", problem)),
+    };
+    let query = match body.text("zone")? {
+        Some(zone) => query.in_zone(zone).map_err(|error| invalid("zone", error.to_string()))?,
+        None => query,
+    };
+    let fill = body.get("fill").map(|it| it.as_str().map_or_else(|| it.to_string(), str::to_owned));
+    let query = match fill.map(|fill| fill.parse::<Fill>()) {
+        Some(fill) => query.fill(fill.map_err(|error| invalid("fill", error.to_string()))?),
+        None => query,
     };
     match (body.flag("by_series")?, body.texts("by")?.as_slice()) {
         (false, []) => Ok(query),

@@ -20,7 +20,9 @@ pub(super) struct Sample {
 #[derive(Clone, Debug)]
 pub(super) struct CellFormats {
     numbers: NumberFormat,
-    unit: Option<TimeUnit>,
+    /// The unit of the flag, and the one in use.
+    named_unit: Option<TimeUnit>,
+    unit: TimeUnit,
     order: Option<DateOrder>,
     /// Whether digits are dates like `20240304`, and not a number of units.
     is_compact: bool,
@@ -72,7 +74,8 @@ impl CellFormats {
         let warnings = notes.map(|(_, format)| format!("reading {format}")).collect();
         Self {
             numbers,
-            unit: settings.unit,
+            named_unit: settings.unit,
+            unit: settings.unit.or_else(|| detect_unit(&sample.times)).unwrap_or_default(),
             order,
             is_compact,
             has_warned_of_unit: false,
@@ -91,7 +94,7 @@ impl CellFormats {
                 || format!("time {cell} is not a date like 20240304; for a number, pass --unit");
             return dates::compact(cell).ok_or_else(problem);
         }
-        time::of_point(&self.with_point(cell), self.unit.unwrap_or_default()).or_else(|problem| {
+        time::of_point(&self.with_point(cell), self.unit).or_else(|problem| {
             match dates::parse(cell, self.order) {
                 Some(date) => date,
                 None if cell.parse::<f64>().is_ok() => Err(problem),
@@ -100,23 +103,28 @@ impl CellFormats {
         })
     }
 
+    /// Returns whether a time has no offset.
+    pub(super) fn is_local(&self, cell: &str) -> bool {
+        self.is_compact && cell.parse::<u64>().is_ok() || dates::lacks_offset(cell, self.order)
+    }
+
     /// Checks that a time does not suggest another unit. If `--unit` was given, it only warns.
     pub(super) fn check_unit(&mut self, cell: &str, at_ns: i64, line: u64) -> Result<(), String> {
         if self.is_compact || !time::is_in_1970(at_ns) {
             return Ok(());
         }
         let cell = self.with_point(cell);
-        let doubt = time::doubt(&cell, at_ns, self.unit.unwrap_or_default());
+        let doubt = time::doubt(&cell, at_ns, self.unit);
         let is_date = cell.len() > 4 && dates::compact(&cell).is_some();
         let doubt = doubt.or_else(|| {
             is_date.then(|| format!("time {cell} falls in 1970; did you mean --date-order ymd?"))
         });
-        let warning = match (doubt, self.unit) {
+        let warning = match (doubt, self.named_unit) {
             (Some(doubt), None) => {
                 return Err(format!("{doubt} Pass --unit ns to accept it as is"));
             }
             (Some(doubt), Some(_)) => doubt,
-            (None, None) if cell.parse::<f64>().is_ok() => {
+            (None, None) if self.unit == TimeUnit::Ns && cell.parse::<f64>().is_ok() => {
                 format!("time {cell} falls in 1970, because numbers are nanoseconds without --unit")
             }
             (None, _) => return Ok(()),
@@ -136,4 +144,16 @@ impl CellFormats {
             cell.to_owned()
         }
     }
+}
+
+/// Returns the only unit in which any of the times is usual. Dates with an hour, like `2024030410`,
+/// would pass for seconds.
+fn detect_unit(times: &[String]) -> Option<TimeUnit> {
+    let is_hour =
+        |cell: &String| cell.len() == 10 && dates::compact(&format!("{cell}00")).is_some();
+    let is_number = |cell: &&String| cell.replacen(',', ".", 1).parse::<f64>().is_ok();
+    let mut units = times.iter().filter_map(|cell| time::usual_unit(&cell.replacen(',', ".", 1)));
+    let first = units.next().filter(|_| !times.iter().all(is_hour))?;
+    let has_numbers = times.first().filter(is_number).is_some();
+    (has_numbers && units.all(|unit| unit == first)).then_some(first)
 }

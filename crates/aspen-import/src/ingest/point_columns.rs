@@ -129,14 +129,17 @@ impl PointColumns {
         row.len() > self.width
     }
 
-    /// The metric of a row; empty if it has none. InfluxDB's is the measurement with the field
-    /// behind it, unless that is just called `value`.
-    pub(super) fn metric(&self, row: &Row) -> String {
-        let cells = self.metric.iter().map(|at| row.cell(*at)).filter(|cell| !cell.is_empty());
-        match cells.collect::<Vec<_>>()[..] {
-            [measurement, "value"] => measurement.to_owned(),
-            ref cells => cells.join("_"),
-        }
+    /// The metric of a row; empty if it has none.
+    fn metric(&self, row: &Row) -> String {
+        self.metric.first().map(|at| row.cell(*at)).unwrap_or_default().to_owned()
+    }
+
+    /// Returns InfluxDB's measurement and field, and the place of the value.
+    pub(super) fn influx_field<'a>(&self, row: &'a Row) -> Option<((&'a str, &'a str), usize)> {
+        let (&[measurement, field], &[(_, value)]) = (&self.metric[..], &self.values[..]) else {
+            return None;
+        };
+        Some(((row.cell(measurement), row.cell(field)), value))
     }
 
     /// The tags of a row. An empty cell is no tag.

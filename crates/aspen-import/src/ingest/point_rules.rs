@@ -1,14 +1,15 @@
 //! Decides how the records of an input become points.
 
-use super::column_choice;
 use super::point_columns::{INFLUX_ANNOTATIONS, PointColumns, is_annotation};
+use super::{column_choice, line_protocol};
 use crate::dialect::{DialectRequest, is_value};
 use crate::nulls::NullMarkers;
 use crate::reader::{Input, Layout};
-use crate::{Format, ImportError, IngestSettings};
+use crate::{FileFormat, Format, ImportError, IngestSettings};
 
 pub(super) struct PointRules {
     pub(super) layout: Layout,
+    pub(super) is_line_protocol: bool,
     has_header: bool,
     /// The columns of a table, unless they follow from its headers.
     pub(super) columns: Option<PointColumns>,
@@ -23,7 +24,9 @@ impl PointRules {
         settings: &IngestSettings,
     ) -> Result<(Input, Self, Vec<String>), ImportError> {
         let (format, input) = settings.format.open(&settings.file, &settings.reading)?;
-        let is_table = format.records()?.is_table();
+        let is_unknown = settings.format.or_named(&settings.file) == FileFormat::Auto;
+        let is_line_protocol = is_unknown && line_protocol::is_line_protocol(&input.start);
+        let is_table = format.records()?.is_table() && !is_line_protocol;
         if !is_table && !settings.nulls.is_empty() {
             return Err(ImportError::Invalid("--null requires --format csv".to_owned()));
         }
@@ -66,6 +69,7 @@ impl PointRules {
         };
         let rules = Self {
             layout: dialect.layout,
+            is_line_protocol,
             has_header: dialect.has_header,
             columns,
             metric: settings.metric.clone(),

@@ -6,13 +6,17 @@ use serde_json::value::RawValue;
 
 use super::IngestSettings;
 use super::cell_formats::{CellFormats, Sample};
+use super::influx::InfluxFields;
+use super::line_protocol;
+use super::local_time::LocalTimes;
 use super::numbers::is_rounded_integer;
 use super::point_columns::{PointColumns, is_annotation};
 use super::point_rules::PointRules;
 use crate::ImportError;
 use crate::format::json_fields;
-use crate::reader::{Content, FoundRecord, Input, Layout, RecordReader, Source, unreadable};
+use crate::reader::{Content, FoundRecord, Input, Layout, RecordReader, Row, Source, unreadable};
 use crate::text;
+use crate::time::zone_named;
 
 /// The longest point in a file, in bytes: far more than the longest series needs.
 const POINT_RECORD_BYTES_MAX: usize = 64 * 1024;
@@ -30,6 +34,8 @@ pub(super) struct PointReader {
     /// The columns of a table, once a row has named them.
     columns: Option<PointColumns>,
     rules: PointRules,
+    influx: InfluxFields,
+    local_times: Option<LocalTimes>,
     has_padded_rows: bool,
     has_rounded_integers: bool,
     pub(super) formats: CellFormats,
@@ -53,8 +59,9 @@ fn detect_formats(input: &Input, rules: &PointRules, settings: &IngestSettings) 
     };
     let (mut sample, mut columns) =
         (Sample { separator, ..Sample::default() }, rules.first_columns());
+    let mut influx = InfluxFields::default();
     for record in input.sample(rules.layout) {
-        let points = raw_points(record, &mut columns, rules);
+        let points = raw_points(record, &mut columns, &mut influx, rules);
         for point in points.ok().flatten().and_then(Result::ok).unwrap_or_default() {
             sample.times.push(point.time);
             sample.values.extend((!point.is_json_number).then_some(point.value));
@@ -74,6 +81,8 @@ impl PointReader {
             is_table: matches!(rules.layout, Layout::Table(..)),
             columns: rules.first_columns(),
             rules,
+            influx: InfluxFields::default(),
+            local_times: settings.zone.as_deref().map(zone_named).transpose()?.map(LocalTimes::new),
             has_padded_rows: false,
             has_rounded_integers: false,
             formats,
@@ -95,7 +104,8 @@ impl PointReader {
             if let Ok(Content::Row(row)) = &record.content {
                 self.formats.warnings.extend(row.byte_order_mark_warning(line));
             }
-            let raw = raw_points(record, &mut self.columns, &self.rules);
+            let raw = raw_points(record, &mut self.columns, &mut self.influx, &self.rules);
+            self.formats.warnings.append(&mut self.influx.warnings);
             let Some(raw) = raw.map_err(at)? else { continue };
             let parse = |raw| Ok((self.point(&raw)?, raw));
             let points: Result<Vec<_>, _> =
@@ -130,8 +140,12 @@ impl PointReader {
         Ok(None)
     }
 
-    fn point(&self, raw: &RawPoint) -> Result<Point, String> {
-        let at_ns = self.formats.time(&raw.time)?;
+    fn point(&mut self, raw: &RawPoint) -> Result<Point, String> {
+        let mut at_ns = self.formats.time(&raw.time)?;
+        if let Some(local) = self.local_times.as_mut().filter(|_| self.formats.is_local(&raw.time))
+        {
+            at_ns = local.instant(&raw.series, at_ns)?;
+        }
         let number = raw.is_json_number.then(|| raw.value.parse().ok()).flatten();
         let point = Point::new(at_ns, number.map_or_else(|| self.formats.value(&raw.value), Ok)?);
         point.validate().map_err(|error| error.to_string())?;
@@ -144,13 +158,20 @@ impl PointReader {
 fn raw_points(
     record: FoundRecord,
     columns: &mut Option<PointColumns>,
+    influx: &mut InfluxFields,
     rules: &PointRules,
 ) -> Result<Option<Result<Vec<RawPoint>, String>>, String> {
-    let (default_metric, nulls) = (rules.metric.as_deref(), &rules.nulls);
+    let default_metric = rules.metric.as_deref();
     Ok(Some(match (record.content, &*columns) {
         (Err(problem), _) => Err(problem.to_string()),
+        (Ok(Content::Text(line)), _) if rules.is_line_protocol => {
+            protocol_points(&String::from_utf8_lossy(&line), influx)
+        }
         (Ok(Content::Text(line)), _) => json_point(&line, default_metric).map(|point| vec![point]),
         (Ok(Content::Row(row)), _) if is_annotation(&row) => {
+            if row.cell(0) == "#datatype" {
+                influx.types = row.cells().map(str::to_owned).collect();
+            }
             *columns = None;
             return Ok(None);
         }
@@ -158,23 +179,51 @@ fn raw_points(
             *columns = Some(rules.columns.clone().map_or_else(|| PointColumns::of(&row), Ok)?);
             return Ok(None);
         }
-        (Ok(Content::Row(row)), Some(columns)) => {
-            columns.check(&row, rules.has_extra_columns).and_then(|()| {
-                let points = columns.values(&row, default_metric, nulls).into_iter().map(
-                    |(metric, value)| {
-                        Ok(RawPoint {
-                            series: series(metric.as_deref(), columns.tags(&row, nulls))?,
-                            time: row.cell(columns.time).trim().to_owned(),
-                            value: value.to_owned(),
-                            is_json_number: false,
-                            is_padded: columns.is_padded(&row),
-                        })
-                    },
-                );
-                points.collect()
-            })
-        }
+        (Ok(Content::Row(row)), Some(columns)) => row_points(&row, columns, influx, rules),
     }))
+}
+
+fn row_points(
+    row: &Row,
+    columns: &PointColumns,
+    influx: &mut InfluxFields,
+    rules: &PointRules,
+) -> Result<Vec<RawPoint>, String> {
+    columns.check(row, rules.has_extra_columns)?;
+    let mut values = columns.values(row, rules.metric.as_deref(), &rules.nulls);
+    if let Some((field, at)) = columns.influx_field(row).filter(|(field, _)| *field != ("", "")) {
+        let is_number = influx.types.get(at).is_none_or(|it| it != "string" && it != "boolean");
+        let metric = influx.metric(field, is_number)?;
+        values.retain(|_| metric.is_some());
+        values.iter_mut().for_each(|value| value.0.clone_from(&metric));
+    }
+    let point = |(metric, value): (Option<String>, &str)| {
+        Ok(RawPoint {
+            series: series(metric.as_deref(), columns.tags(row, &rules.nulls))?,
+            time: row.cell(columns.time).trim().to_owned(),
+            value: value.to_owned(),
+            is_json_number: false,
+            is_padded: columns.is_padded(row),
+        })
+    };
+    values.into_iter().map(point).collect()
+}
+
+fn protocol_points(line: &str, influx: &mut InfluxFields) -> Result<Vec<RawPoint>, String> {
+    let mut points = Vec::new();
+    if line_protocol::is_preamble(line) {
+        return Ok(points);
+    }
+    let line = line_protocol::parse(line).ok_or("expected measurement,tag=a field=1 time")?;
+    let time = line.time.ok_or("the time is missing")?;
+    for (field, digits) in line.fields {
+        let metric = influx.metric((&line.measurement, &field), digits.is_some())?;
+        let Some(value) = digits else { continue };
+        let tags = line.tags.iter().map(|(tag, value)| (tag.as_str(), value.as_str()));
+        let (series, time) = (series(metric.as_deref(), tags)?, time.clone());
+        points.push(RawPoint { series, time, value, is_json_number: true, is_padded: false });
+    }
+    Ok(points)
 }
 
 fn json_point(line: &[u8], default_metric: Option<&str>) -> Result<RawPoint, String> {

@@ -35,8 +35,10 @@ pub struct IngestSettings {
     pub tag_column: Vec<String>,
     /// Whether no column is a tag by default.
     pub no_tags: bool,
-    /// The unit of numeric times. The default is nanoseconds.
+    /// The unit of numeric times. It is detected by default, or else nanoseconds.
     pub unit: Option<TimeUnit>,
+    /// The time zone of times without an offset, such as `Europe/Berlin`. The default is UTC.
+    pub zone: Option<String>,
     /// The order of day, month and year. It is detected by default.
     pub date_order: Option<DateOrder>,
     /// Points per batch.
@@ -63,6 +65,7 @@ impl IngestSettings {
             tag_column: Vec::new(),
             no_tags: false,
             unit: None,
+            zone: None,
             date_order: None,
             batch: Self::BATCH_DEFAULT,
         }

@@ -69,6 +69,12 @@ pub fn unambiguous(text: &str) -> Option<Time> {
     })
 }
 
+/// Returns whether a cell is a date, with or without a time, that has no offset.
+pub(crate) fn lacks_offset(cell: &str, order: Option<DateOrder>) -> bool {
+    let time = order.and_then(|order| time(cell, order)).or_else(|| unambiguous(cell));
+    time.is_some_and(|time| !time.has_offset())
+}
+
 fn read(cell: &str, order: DateOrder) -> Option<i64> {
     time(cell, order)?.unix_ns()
 }

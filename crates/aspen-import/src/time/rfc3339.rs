@@ -53,6 +53,10 @@ impl Time {
         self.since_1970().as_millis().try_into().ok()
     }
 
+    pub(super) fn has_offset(self) -> bool {
+        self.offset.is_some()
+    }
+
     /// Returns whether it has no offset, although local time is not UTC.
     pub fn may_be_local(self) -> bool {
         let is_shifted = |at| TimeZone::system().to_offset(at) != Offset::UTC;

@@ -1,11 +1,10 @@
-//! Time series: compressed points by metric and tags, with roll-ups that every write updates.
+//! Time series: compressed points by metric and tags, with roll-ups.
 //!
 //! A [`TimeSeriesLayer`] creates and opens collections. A [`TimeSeries`] collection takes points in
 //! batches ([`PointBatch`]), answers [`Query`]s over windows and tags, and deletes old points.
 //!
-//! * Points are stored in compressed blocks, many per key, and each series has its own partition.
-//! * Roll-ups (per minute and per hour by default) are updated in the transactions that write
-//!   points, so they always agree with the points. Queries use them automatically.
+//! * Recent points are written to a journal, in one commit for any number of series. Writers later
+//!   fold them into each series' compressed blocks and roll-ups. Queries see both.
 //! * If a series gets two points with the same timestamp, the later write wins. Points may arrive
 //!   in any order, and late points are accepted as long as their bucket is retained.
 
@@ -16,23 +15,30 @@ mod block;
 mod blocks;
 mod collection;
 mod error;
+mod fold;
+mod head;
+mod header;
 mod ingest;
+mod journal;
 mod keys;
 mod layer;
+mod migration;
 mod options;
 mod page;
+mod parts;
 mod point;
 mod query;
 mod read;
 mod registry;
 mod removal;
+mod retention;
 mod rollup;
 mod selection;
 mod selector;
 mod series;
 mod sketch;
-mod state;
 mod summary;
+mod upkeep;
 
 pub use aggregate::Aggregate;
 pub use batch::{BATCH_POINTS_MAX, PointBatch};
@@ -44,10 +50,12 @@ pub use layer::{TIME_SERIES_PREFIX_BYTES_MAX, TimeSeriesLayer};
 pub use options::{BUCKET_NS_MAX, ROLLUPS_MAX, RollupOptions, TimeSeriesOptions};
 pub use page::{PointCursor, PointPage};
 pub use point::{Point, TIMESTAMP_NS_MAX};
-pub use query::{Group, QUERY_AGGREGATES_MAX, QUERY_WINDOWS_MAX, Query, WINDOW_NS_MAX, Window};
+pub use query::{
+    Fill, Group, QUERY_AGGREGATES_MAX, QUERY_WINDOWS_MAX, Query, WINDOW_NS_MAX, Window,
+};
 pub use read::READ_POINTS_MAX;
 pub use registry::SELECTED_SERIES_MAX;
-pub use removal::Expired;
+pub use retention::Expired;
 pub use selector::{Matcher, Selector};
 pub use series::{SERIES_BYTES_MAX, Series, TAG_BYTES_MAX, TAGS_MAX};
 pub use sketch::SKETCH_ACCURACY;

@@ -147,7 +147,7 @@ async fn removals_pass_deleted_keys_at_most_once() {
     assert_eq!(store.take_skipped(), 2_000);
 
     let series = points(&TimeSeriesLayer::new(&database), 600).await;
-    assert_eq!(series.expire(1_000 * DAY_NS).await.unwrap().keys, 600);
+    assert_eq!(series.expire(1_000 * DAY_NS).await.unwrap().keys, 1);
     assert_eq!(store.take_skipped(), 0);
 }
 
@@ -272,7 +272,7 @@ async fn a_drop_at_any_scan_of_a_rebuild_leaves_no_keys() {
 #[tokio::test(start_paused = true)]
 async fn interrupted_removals_of_points_are_listed_and_resume() {
     let store = Arc::<CountingStore>::default();
-    let layer = TimeSeriesLayer::new(&Database::new(store.clone()));
+    let layer = TimeSeriesLayer::new(&Database::new(store.clone())).with_clock(|| 0);
     let series = points(&layer, 5).await;
     let unfinished = async || kinds(layer.unfinished().await.unwrap());
     store.interrupt(2, series.expire(3 * DAY_NS)).await;

@@ -2,6 +2,7 @@
 #![cfg(feature = "time-series")]
 
 mod concurrency;
+mod costs;
 mod events;
 mod guide;
 mod lifecycle;
@@ -12,3 +13,4 @@ mod stored;
 mod support;
 mod tags;
 mod windows;
+mod zones;

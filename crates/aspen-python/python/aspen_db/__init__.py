@@ -19,7 +19,7 @@ from aspen_db._feed import Batch
 from aspen_db._messages import DeadLetter, QueueCounts, TransactionQueue
 from aspen_db._native import VERSION as _VERSION
 from aspen_db._query import Condition, Field, Index, field
-from aspen_db._samples import Point, Sample
+from aspen_db._samples import Group, Point, Sample, Window
 from aspen_db._types import Change, Data, Document, Duration, Page, Progress, QueueStatus, Rows
 from aspen_db.errors import (
     ClosedError,
@@ -62,6 +62,7 @@ __all__ = [
     "Feed",
     "Field",
     "ForkError",
+    "Group",
     "Guard",
     "HistoryExpiredError",
     "Index",
@@ -92,6 +93,7 @@ __all__ = [
     "TransactionTimeSeries",
     "UnavailableError",
     "Watch",
+    "Window",
     "connect",
     "field",
     "memory",

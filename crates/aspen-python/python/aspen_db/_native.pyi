@@ -5,7 +5,7 @@ from typing import Any, Generic, TypeAlias, TypeVar, final
 from aspen_db._expiry import NativeExpiry
 from aspen_db._feed import Step
 from aspen_db._query import Index, Where
-from aspen_db._samples import NativeSample
+from aspen_db._samples import NativeGroup, NativeSample
 from aspen_db._sql import Arguments, Page
 from aspen_db._types import Data, Document, Duration
 
@@ -49,6 +49,8 @@ _Changes: TypeAlias = tuple[Cursor[Step], str, FeedSource]
 _FeedOptions: TypeAlias = tuple[str | None, bool, bool]
 _Query: TypeAlias = tuple[Where, list[str], int | None]
 _Points: TypeAlias = Call[list[tuple[int, float]]]
+_Selection: TypeAlias = tuple[str, dict[str, list[str]]]
+_Rollups: TypeAlias = list[tuple[Duration, Duration | None]]
 
 VERSION: str
 
@@ -319,17 +321,29 @@ class BulkRun:
 @final
 class TimeSeries:
     @staticmethod
-    def open(db: Database, name: str) -> Call[TimeSeries]: ...
+    def open(
+        db: Database, name: str, options: tuple[Duration | None, _Rollups | None, bool] | None
+    ) -> Call[TimeSeries]: ...
+    @staticmethod
+    def names(db: Database) -> Call[list[str]]: ...
+    @staticmethod
+    def remove(db: Database, name: str) -> Call[bool]: ...
+    def record_columns(
+        self, metric: str, tags: dict[str, list[str]], times: bytes, values: bytes
+    ) -> _Done: ...
+    def latest(self, selection: _Selection) -> Call[list[tuple[dict[str, str], int, float]]]: ...
+    def series(self, selection: _Selection) -> Call[list[dict[str, str]]]: ...
+    def drop_series(self, selection: _Selection) -> Call[int]: ...
     def record_all(self, samples: list[NativeSample]) -> _Done: ...
     def record_in(self, tx: Transaction, samples: list[NativeSample]) -> _Done: ...
     def set_retention(self, retention: Duration | None) -> _Done: ...
     def expire(self) -> Call[int]: ...
     def points(self, metric: str, tags: dict[str, str], times: tuple[int, int]) -> _Points: ...
-    def aggregate(
+    def query(
         self,
-        metric: str,
-        tags: dict[str, list[str]],
+        selection: _Selection,
         times: tuple[int, int],
-        window: Duration,
-        function: str,
-    ) -> _Points: ...
+        windows: tuple[Duration | None, int | None, str | None, str | None],
+        functions: list[str],
+        group_by: list[str] | None,
+    ) -> Call[list[NativeGroup]]: ...

@@ -14,7 +14,7 @@ use crate::workload::Context;
 use crate::workload::retry::ServeDeadline;
 use crate::workload::write_outcome::{BEING_RESTORED, WriteOutcome};
 
-pub(super) enum ShopFailure {
+pub(in crate::workload) enum ShopFailure {
     Allowed(WriteOutcome),
     Violation(Violation),
 }
@@ -69,7 +69,7 @@ impl From<Violation> for ShopFailure {
 }
 
 /// `None` stands for an operation that was abandoned.
-pub(super) fn outcome_of<T>(
+pub(in crate::workload) fn outcome_of<T>(
     result: Option<Result<T, ShopFailure>>,
 ) -> Result<WriteOutcome, Violation> {
     match result {
@@ -81,7 +81,7 @@ pub(super) fn outcome_of<T>(
 }
 
 /// Repeats an operation until it succeeds.
-pub(super) async fn retry<'a, T>(
+pub(in crate::workload) async fn retry<'a, T>(
     context: &Context,
     what: &str,
     operation: impl Fn() -> BoxFuture<'a, Result<T, ShopFailure>>,

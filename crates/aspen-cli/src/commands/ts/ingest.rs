@@ -16,7 +16,15 @@ pub(super) async fn ingest(
 ) -> Result<(), CliError> {
     let series = layer.open(&args.name).await?;
     let ingest = async |observer| ingest_file(&series, settings(args), &observer).await;
-    summary(&observed(output, "points", "left out", ingest).await?, output)
+    let done = observed(output, "points", "left out", ingest).await?;
+    summary(&done, output)?;
+    (done.too_old == 0).ok_or_else(|| {
+        CliError::Invalid(format!(
+            "{} points were not stored, because the retention has already deleted their time; \
+             all others were stored",
+            done.too_old
+        ))
+    })
 }
 
 fn settings(args: IngestArgs) -> IngestSettings {
@@ -37,6 +45,7 @@ fn settings(args: IngestArgs) -> IngestSettings {
     settings.tag_column = args.tag_column;
     settings.no_tags = args.no_tags;
     settings.unit = args.unit;
+    settings.zone = args.zone;
     settings.date_order = args.date_order;
     settings.batch = args.batch;
     settings
@@ -52,9 +61,6 @@ fn summary(done: &IngestTotals, output: &mut Output) -> Result<(), CliError> {
     let mut text = format!("stored {points} points");
     if *replaced > 0 {
         text += &format!(", {replaced} lines overwritten by a later one");
-    }
-    if *too_old > 0 {
-        text += &format!(", left out {too_old} in time ranges that have already expired");
     }
     if *skipped > 0 {
         text += &format!(", {skipped} bad lines left out");

@@ -6,7 +6,7 @@ use aspen_layers::time_series::{
 use serde_json::{Value as Json, json};
 
 use super::{matching, selector, series_json, time};
-use crate::args::ts::{DropArgs, RetentionArgs, RollupArg, SeriesArgs, TsCreateArgs};
+use crate::args::ts::{DropArgs, RetentionArgs, SeriesArgs, TsCreateArgs};
 use crate::commands::operations::with_progress;
 use crate::exit::CliError;
 use crate::output::{Cell, Output};
@@ -21,14 +21,10 @@ pub(super) async fn create(
 }
 
 fn options(args: &TsCreateArgs) -> TimeSeriesOptions {
-    let rollup = |it: &RollupArg| RollupOptions {
-        width_ns: it.width_ns,
-        retention_ns: it.retention_ns.flatten(),
-    };
     let default = TimeSeriesOptions::default();
     let rollups = match args.rollup.is_empty() && !args.no_rollups {
         true => default.rollups,
-        false => args.rollup.iter().map(rollup).collect(),
+        false => args.rollup.clone(),
     };
     TimeSeriesOptions {
         bucket_ns: args.bucket,
@@ -40,18 +36,11 @@ fn options(args: &TsCreateArgs) -> TimeSeriesOptions {
 
 fn print_options(series: &TimeSeries, output: &mut Output) -> Result<(), CliError> {
     let options = series.options();
-    // Roll-ups are kept at least as long as points, so this covers their retention too.
-    if options.retention_ns.is_some() {
-        output.remark(
-            "expired points are not deleted automatically; \
-             run `aspen ts retention NAME --run` periodically",
-        );
-    }
+    let widths = options.rollups.iter().map(|rollup| rollup.width_ns);
+    let rollups = widths.zip(options.kept_ns().into_iter().skip(1));
     if output.is_json() {
-        let rollups = options.rollups.iter();
-        let rollups: Vec<Json> = rollups
-            .map(|it| json!({"width_ns": it.width_ns, "retention_ns": it.retention_ns}))
-            .collect();
+        let rollups: Vec<Json> =
+            rollups.map(|(width, kept)| json!({"width_ns": width, "retention_ns": kept})).collect();
         return output.json(&json!({
             "name": series.name(),
             "bucket_ns": options.bucket_ns,
@@ -61,9 +50,7 @@ fn print_options(series: &TimeSeries, output: &mut Output) -> Result<(), CliErro
         }));
     }
     let points = vec!["points".to_owned(), time::width(options.retention_ns)];
-    let rollups = options.rollups.iter();
-    let rollups =
-        rollups.map(|it| vec![time::width(Some(it.width_ns)), time::width(it.retention_ns)]);
+    let rollups = rollups.map(|(width, kept)| vec![time::width(Some(width)), time::width(kept)]);
     output.table(&["what", "kept"], std::iter::once(points).chain(rollups))
 }
 
@@ -131,14 +118,11 @@ async fn change(
     let options = series.options();
     let points = args.points.map_or(options.retention_ns, |retention| retention.0);
     let mut rollups: Vec<_> = options.rollups.iter().map(|rollup| rollup.retention_ns).collect();
-    for RollupArg { width_ns, retention_ns } in &args.rollup {
+    for RollupOptions { width_ns, retention_ns } in &args.rollup {
         let place = options.rollups.iter().position(|rollup| rollup.width_ns == *width_ns);
         let width = time::width(Some(*width_ns));
         let none = || CliError::Invalid(format!("there is no roll-up of {width}"));
-        let kept = retention_ns.ok_or_else(|| {
-            CliError::Invalid(format!("specify the retention of the {width} roll-up as WIDTH=TIME"))
-        })?;
-        rollups[place.ok_or_else(none)?] = kept;
+        rollups[place.ok_or_else(none)?] = *retention_ns;
     }
     Ok(layer.set_retention(&args.name, points, &rollups).await?)
 }

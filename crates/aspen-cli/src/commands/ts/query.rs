@@ -1,16 +1,34 @@
 //! The command `aspen ts query`.
 
 use aspen_layers::time_series::{
-    Aggregate, Group, Point, Query, Selector, Series, TimeSeries, TimeSeriesLayer,
+    Aggregate, Group, Point, Query, Selector, Series, TIMESTAMP_NS_MAX, TimeSeries, TimeSeriesLayer,
 };
 use aspen_text::Dialect;
 use aspen_text::time_series::{WindowWidth, finite, groups_json, points_json};
 use serde_json::{Value as Json, json};
 
 use super::{plot, selector, time};
-use crate::args::ts::TsQueryArgs;
+use crate::args::ts::{LatestArgs, TsQueryArgs};
 use crate::exit::CliError;
 use crate::output::{Cell, Output};
+
+/// The points of each series that a terminal gets by default.
+const SHOWN_POINTS: usize = 1_000;
+
+pub(super) async fn latest(
+    layer: &TimeSeriesLayer,
+    args: LatestArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let collection = layer.open(&args.name).await?;
+    let selector = selector(&collection, &args.metric, &args.selector.matchers).await?;
+    let found = collection.latest(&selector).await?.into_iter();
+    points(
+        &found.map(|(series, point)| (series, vec![point])).collect::<Vec<_>>(),
+        usize::MAX,
+        output,
+    )
+}
 
 pub(super) async fn query(
     layer: &TimeSeriesLayer,
@@ -21,21 +39,30 @@ pub(super) async fn query(
         return Err(CliError::Invalid("--plot cannot be used with --format".to_owned()));
     }
     let collection = layer.open(&args.name).await?;
-    let now = time::now_ns();
-    let time = |text: &str| time::parse(text, now).map_err(CliError::Invalid);
-    let times = time(&args.from)?..time(&args.to)?;
+    let (now, is_shown) = (time::now_ns(), output.is_terminal() && !output.is_json());
+    let time = |text: Option<&str>, default: i64| {
+        let parse = |text| time::parse(text, now, args.zone.as_deref());
+        text.map_or(Ok(default), parse).map_err(CliError::Invalid)
+    };
+    let is_recent = is_shown && args.from.is_none() && args.to.is_none();
+    if is_recent {
+        output.remark("showing the last hour; for more, pass --from");
+    }
+    let from = time(args.from.as_deref().or(is_recent.then_some("-1h")), -TIMESTAMP_NS_MAX)?;
+    let times = from..time(args.to.as_deref(), TIMESTAMP_NS_MAX)?;
     for bound in [times.start, times.end].iter().filter(|bound| (1_000..=9_999).contains(*bound)) {
         output.remark(format!("{bound} is read as nanoseconds; years range from 1685 to 2255"));
     }
     let selector = selector(&collection, &args.metric, &args.selector.matchers).await?;
     if let Some(limit) = args.points {
+        let limit = limit.unwrap_or(if is_shown { SHOWN_POINTS } else { usize::MAX });
         let found = collection.points(&selector, times, limit).await?;
         if found.iter().all(|(_, points)| points.is_empty()) {
             explain_empty(&collection, &selector, &args, output).await?;
         }
         return points(&found, limit, output);
     }
-    let groups = collection.query(&build_query(&args, selector.clone(), times)).await?;
+    let groups = collection.query(&build_query(&args, selector.clone(), times)?).await?;
     if groups.iter().all(|group| group.windows.is_empty()) {
         explain_empty(&collection, &selector, &args, output).await?;
     }
@@ -60,17 +87,21 @@ async fn explain_empty(
     args: &TsQueryArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let TsQueryArgs { metric, from, to, .. } = args;
+    let metric = &args.metric;
     if collection.series(selector).await?.is_empty() {
         let tags = if args.selector.matchers.is_empty() { "" } else { " and these tags" };
         output.remark(format!("no series has the metric {metric:?}{tags}; see `aspen ts series`"));
     } else {
-        output.remark(format!("there are no points between --from {from} and --to {to}"));
+        output.remark("there are no points between --from and --to");
     }
     Ok(())
 }
 
-fn build_query(args: &TsQueryArgs, selector: Selector, times: std::ops::Range<i64>) -> Query {
+fn build_query(
+    args: &TsQueryArgs,
+    selector: Selector,
+    times: std::ops::Range<i64>,
+) -> Result<Query, CliError> {
     let aggregates: Vec<Aggregate> = args.aggregate.iter().map(|(_, it)| *it).collect();
     let mut query = Query::new(selector, times.start, times.end).aggregates(aggregates);
     query = match args.window {
@@ -83,10 +114,13 @@ fn build_query(args: &TsQueryArgs, selector: Selector, times: std::ops::Range<i6
     } else if !args.by.is_empty() {
         query = query.group_by(args.by.clone());
     }
-    match args.no_rollups {
-        true => query.from_points(),
-        false => query,
+    if let Some(zone) = &args.zone {
+        query = query.in_zone(zone)?;
     }
+    if let Some(fill) = args.fill {
+        query = query.fill(fill);
+    }
+    Ok(if args.no_rollups { query.from_points() } else { query })
 }
 
 fn table(groups: &[Group], names: &[&str], output: &mut Output) -> Result<(), CliError> {

@@ -54,6 +54,7 @@ load,1970-01-01T00:01:01Z,7,
 async fn a_collection_from_create_to_drop() {
     let store = Arc::new(MemoryStore::new());
     let created = text(&store, "ts create m --retain 7d --rollup 1m=90d --rollup 1h").await;
+    text(&store, "ts retention m --points forever --rollup 1m=forever").await;
     for kept in ["points", "7days", "1m", "2months", "1h", "for ever"] {
         assert!(created.contains(kept), "{created}");
     }
@@ -149,29 +150,26 @@ async fn retention_is_shown_changed_and_enforced() {
     let again = parsed(&store, "ts retention m --run").await;
     assert_eq!(again, json!({"series": 0, "keys": 0}));
     let (_dir, path) = file("late.csv", CSV);
-    let late = text(&store, &format!("ts ingest m {path} --unit s")).await;
-    assert_eq!(late, "stored 0 points, left out 4 in time ranges that have already expired\n");
+    let (message, code) = failure(&store, &format!("ts ingest m {path} --unit s")).await;
+    assert!(message.starts_with("4 points were not stored") && code == 2, "{message}");
 }
 
 #[tokio::test]
-async fn a_retention_period_names_the_command_that_enforces_it() {
+async fn line_protocol_loads_with_its_numbers_and_a_query_covers_all_of_it() {
     let store = Arc::new(MemoryStore::new());
-    for (line, is_expected) in [
-        ("aspen ts create a --retain 7d", true),
-        ("aspen ts create b --retain 1d --rollup 1m=2d --json", true),
-        ("aspen ts create c", false),
-        ("aspen ts retention c --points 1d", true),
-        ("aspen ts retention c --points 2d --run", false),
-        ("aspen ts retention c --points forever", false),
-    ] {
-        let cli = Cli::try_parse_from(line.split_whitespace()).unwrap();
-        let remarks = Captured::default();
-        let mut output = Output::new(cli.global.json, Box::new(std::io::sink()))
-            .with_remarks(Box::new(remarks.clone()));
-        let Command::Ts(command) = cli.command else { panic!("{line}") };
-        run(store.clone(), &Default::default(), command, &mut output).await.unwrap();
-        assert_eq!(remarks.text().contains("--run"), is_expected, "{line}");
-    }
+    text(&store, "ts create m").await;
+    let lines =
+        "# DML\ndisk,host=a used=5i,mode=\"rw\" 1772434800\ndisk,host=a used=7 1772521200\n";
+    let (_dir, path) = file("export.txt", lines);
+    assert_eq!(text(&store, &format!("ts ingest m {path}")).await, "stored 2 points\n");
+    let total = parsed(&store, "ts query m disk_used --aggregate sum").await;
+    let window = json!({"time_ns": 1_772_434_800_000_000_000_i64, "sum": 12.0});
+    assert_eq!(total["groups"][0]["windows"], json!([window]));
+    let latest = parsed(&store, "ts latest m disk_used").await;
+    assert_eq!(latest["series"][0]["points"], json!([[1_772_521_200_000_000_000_i64, 7.0]]));
+    let (_dir, path) = file("export.txt", "disk io_time=1 1772434800\ndisk_io time=2 1772434801\n");
+    let (message, _) = failure(&store, &format!("ts ingest m {path}")).await;
+    assert!(message.contains("would both become the metric"), "{message}");
 }
 
 /// The points of a file, as `ts query --points` prints them.
@@ -227,17 +225,17 @@ async fn annotated_tables_of_influxdb_are_read() {
     assert_eq!(tags, [&json!({"floor": "hall"}), &json!({"room": "hall"})]);
 }
 
-/// Seconds became points in 1970, without a word.
 #[tokio::test]
-async fn a_unit_that_was_not_named_is_asked_for() {
+async fn the_unit_is_detected_unless_the_times_could_be_dates() {
+    for time in ["1772434800", "1772434800000"] {
+        let found = stored("a.csv", &format!("metric,time,value\ntemp,{time},1\n"), "").await;
+        assert_eq!(found[0]["points"], json!([[1_772_434_800_000_000_000_i64, 1.0]]));
+    }
     let store = Arc::new(MemoryStore::new());
     text(&store, "ts create m").await;
-    let (_dir, path) = file("a.csv", "metric,time,value\ntemp,1772434800,1\ntemp,1772434860,2\n");
+    let (_dir, path) = file("a.csv", "metric,time,value\ntemp,2024030410,1\ntemp,2024030411,2\n");
     let (message, code) = failure(&store, &format!("ts ingest m {path} --skip-bad 9")).await;
-    assert!(message.contains("line 2: time 1772434800 is 1970-01-01T00:00:01"), "{message}");
-    assert!(message.contains("did you mean --unit s?"), "{message}");
-    assert_eq!(code, 2);
-    assert_eq!(text(&store, &format!("ts ingest m {path} --unit ns")).await, "stored 2 points\n");
+    assert!(message.contains("did you mean --unit s?") && code == 2, "{message}");
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aspen_core::runtime;
-use aspen_import::parse_time;
+use aspen_import::parse_time_in;
 
 use aspen_text::time_series::parse_width;
 
@@ -15,11 +15,11 @@ pub(super) fn now_ns() -> i64 {
 }
 
 /// Parses a date or time as `ingest` does, nanoseconds, `now`, or a time before it (`-1h`).
-pub(super) fn parse(text: &str, now_ns: i64) -> Result<i64, String> {
+pub(super) fn parse(text: &str, now_ns: i64, zone: Option<&str>) -> Result<i64, String> {
     if text == "now" {
         return Ok(now_ns);
     }
-    parse_time(text).or_else(|error| match text.strip_prefix('-') {
+    parse_time_in(text, zone).or_else(|error| match text.strip_prefix('-') {
         Some(ago) => Ok(now_ns.saturating_sub(parse_width(ago)?)),
         None => Err(error.to_string()),
     })
@@ -48,10 +48,10 @@ mod tests {
             ("1970-01-01T00:00:01.5Z", 1_500_000_000),
             ("1970-01-01T02:00:01+02:00", 1_000_000_000),
         ] {
-            assert_eq!(parse(text, now), Ok(expected), "{text}");
+            assert_eq!(parse(text, now, None), Ok(expected), "{text}");
         }
         for bad in ["", "yesterday", "-", "-1x"] {
-            assert!(parse(bad, now).is_err(), "{bad}");
+            assert!(parse(bad, now, None).is_err(), "{bad}");
         }
     }
 

@@ -22,17 +22,20 @@ pub enum Aggregate {
     First,
     /// The latest.
     Last,
-    /// The per-second increase of a counter, from the window's first point to its last. A decrease
-    /// is treated as a reset to zero. For several series, it is the sum of their rates. A series
-    /// with a single point in the window has no rate.
+    /// The [increase](Aggregate::Increase) per second, over the part of the window that lies between
+    /// the series' first and last point. For several series, it is the sum of their rates.
     Rate,
+    /// By how much a counter has risen. It rises evenly between two points, also if they lie in
+    /// different windows or outside the query's range. A decrease is a reset to zero.
+    Increase,
     /// A percentile, from 0 to 100: the value that this percentage of the points does not exceed,
     /// with a relative error of at most [`super::SKETCH_ACCURACY`].
     Percentile(f64),
 }
 
 impl Aggregate {
-    /// Parses `count`, `sum`, `avg`, `min`, `max`, `first`, `last`, `rate`, or a name like `p99`.
+    /// Parses `count`, `sum`, `avg`, `min`, `max`, `first`, `last`, `rate`, `increase`, or a name
+    /// like `p99`.
     pub fn from_name(name: &str) -> Option<Self> {
         Some(match name {
             "count" => Self::Count,
@@ -43,6 +46,7 @@ impl Aggregate {
             "first" => Self::First,
             "last" => Self::Last,
             "rate" => Self::Rate,
+            "increase" => Self::Increase,
             _ => Self::Percentile(name.strip_prefix('p')?.parse().ok()?),
         })
     }
@@ -55,39 +59,42 @@ impl Aggregate {
             _ => Ok(()),
         }
     }
-
-    pub(crate) fn needs_sketch(&self) -> bool {
-        matches!(self, Self::Percentile(_))
-    }
 }
 
 /// The points of one series in a window, added in the order of time.
 #[derive(Debug, Default)]
 pub(crate) struct SeriesWindow {
     pub(crate) summary: Option<Summary>,
-    pub(crate) sketch: Option<Sketch>,
+    pub(crate) sketch: Sketch,
+    /// The counter's increase, and the time in which it is known.
+    pub(crate) increase: f64,
+    pub(crate) counted_ns: u64,
 }
 
 /// The points of all series of a group in a window.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct GroupWindow {
     /// Its increase is unused: each series has a counter of its own.
-    summary: Summary,
-    sketch: Option<Sketch>,
-    rate: Option<f64>,
+    summary: Option<Summary>,
+    sketch: Sketch,
+    /// The increase and the rate.
+    counter: Option<(f64, f64)>,
 }
 
 impl GroupWindow {
-    /// That of one series; `None` when it has no points.
-    pub(crate) fn of(series: SeriesWindow) -> Option<Self> {
-        let summary = series.summary?;
-        Some(Self { summary, sketch: series.sketch, rate: summary.rate() })
-    }
-
-    /// Adds that of another series. Of first, or last, points at the same time those of the series
-    /// that comes first stay.
-    pub(crate) fn merge(&mut self, other: Self) {
-        let (own, more) = (&mut self.summary, other.summary);
+    /// Adds a series. Of first, or last, points at the same time those of the series that comes
+    /// first stay.
+    pub(crate) fn add(&mut self, series: SeriesWindow) {
+        if series.counted_ns > 0 {
+            let (increase, rate) = self.counter.get_or_insert_default();
+            *increase += series.increase;
+            *rate += series.increase / (series.counted_ns as f64 / 1e9);
+        }
+        self.sketch.merge(&series.sketch);
+        let (Some(own), Some(more)) = (&mut self.summary, series.summary) else {
+            self.summary = self.summary.or(series.summary);
+            return;
+        };
         own.count = own.count.saturating_add(more.count);
         own.sum += more.sum;
         own.min = own.min.min(more.min);
@@ -98,30 +105,27 @@ impl GroupWindow {
         if more.last.0 > own.last.0 {
             own.last = more.last;
         }
-        if let (Some(own), Some(more)) = (&mut self.sketch, &other.sketch) {
-            own.merge(more);
-        }
-        self.rate = match (self.rate, other.rate) {
-            (Some(own), Some(more)) => Some(own + more),
-            (own, more) => own.or(more),
-        };
+    }
+
+    pub(crate) fn first_ns(&self) -> Option<i64> {
+        self.summary.map(|summary| summary.first.0)
     }
 
     pub(crate) fn value(&self, aggregate: Aggregate) -> Option<f64> {
-        let Summary { count, sum, min, max, first, last, .. } = self.summary;
-        match aggregate {
-            Aggregate::Count => Some(count as f64),
-            Aggregate::Sum => Some(sum),
-            Aggregate::Average => Some(sum / count as f64),
-            Aggregate::Min => Some(min),
-            Aggregate::Max => Some(max),
-            Aggregate::First => Some(first.1),
-            Aggregate::Last => Some(last.1),
-            Aggregate::Rate => self.rate,
+        let summary = self.summary;
+        Some(match aggregate {
+            Aggregate::Count => summary.map_or(0, |summary| summary.count) as f64,
+            Aggregate::Sum => summary?.sum,
+            Aggregate::Average => summary?.sum / summary?.count as f64,
+            Aggregate::Min => summary?.min,
+            Aggregate::Max => summary?.max,
+            Aggregate::First => summary?.first.1,
+            Aggregate::Last => summary?.last.1,
+            Aggregate::Increase => self.counter?.0,
+            Aggregate::Rate => self.counter?.1,
             Aggregate::Percentile(percent) => {
-                let found = self.sketch.as_ref()?.quantile(percent / 100.0)?;
-                Some(found.clamp(min, max))
+                self.sketch.percentile(percent)?.clamp(summary?.min, summary?.max)
             }
-        }
+        })
     }
 }

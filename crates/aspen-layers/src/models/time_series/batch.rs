@@ -1,9 +1,12 @@
 //! Batches of points to ingest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use aspen_core::InvalidRequest;
 
+use super::journal::{APPEND_SEARCH_NS, PendingPoint};
+use super::point::validate_time;
+use super::series::SeriesId;
 use super::{Point, Series};
 
 /// The maximum number of points in a batch, which amounts to 16 MB.
@@ -21,9 +24,9 @@ pub struct PointBatch {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SeriesPoints {
     /// They replace the points that have their timestamps.
-    pub(crate) exact: Vec<Point>,
+    exact: Vec<Point>,
     /// They move to the next free timestamp.
-    pub(crate) appended: Vec<Point>,
+    appended: Vec<Point>,
 }
 
 impl SeriesPoints {
@@ -31,30 +34,30 @@ impl SeriesPoints {
         self.exact.len() + self.appended.len()
     }
 
-    /// Makes the timestamps of each list strictly increasing.
-    pub(crate) fn sorted(mut self) -> Self {
-        self.appended.sort_by_key(|point| point.at_ns);
-        move_to_free_times(&mut self.appended, &BTreeSet::new());
-        Self { exact: in_order(self.exact), ..self }
+    fn times(&self) -> impl Iterator<Item = i64> {
+        self.exact.iter().chain(&self.appended).map(|point| point.at_ns)
     }
 
-    /// Returns up to `count` points from position `start`, where exact points come first.
-    pub(crate) fn part(&self, start: usize, count: usize) -> Self {
-        let exact: Vec<_> = self.exact.iter().skip(start).take(count).copied().collect();
-        let appended = self.appended.iter().skip(start.saturating_sub(self.exact.len()));
-        Self { appended: appended.take(count - exact.len()).copied().collect(), exact }
+    pub(crate) fn last_ns(&self) -> i64 {
+        self.times().max().unwrap_or_default()
     }
-}
 
-/// Delays sorted points until each has a timestamp of its own that is not `taken`.
-pub(crate) fn move_to_free_times(points: &mut [Point], taken: &BTreeSet<i64>) {
-    let mut free = i64::MIN;
-    for point in points {
-        point.at_ns = point.at_ns.max(free);
-        while taken.contains(&point.at_ns) {
-            point.at_ns += 1;
-        }
-        free = point.at_ns + 1;
+    /// Counts the points before a time.
+    pub(crate) fn before(&self, at_ns: i64) -> u64 {
+        self.times().filter(|time| *time < at_ns).count() as u64
+    }
+
+    /// Returns the points in the order in which they take effect.
+    pub(crate) fn pending(&self, series: SeriesId) -> impl Iterator<Item = PendingPoint> {
+        let of = move |is_appended| {
+            move |point: &Point| PendingPoint { series, point: *point, is_appended }
+        };
+        self.exact.iter().map(of(false)).chain(self.appended.iter().map(of(true)))
+    }
+
+    pub(crate) fn add(&mut self, pending: &PendingPoint) {
+        let list = if pending.is_appended { &mut self.appended } else { &mut self.exact };
+        list.push(pending.point);
     }
 }
 
@@ -88,6 +91,7 @@ impl PointBatch {
     /// # Errors
     /// As [`PointBatch::push`].
     pub fn append(&mut self, series: &Series, point: Point) -> Result<(), InvalidRequest> {
+        validate_time(point.at_ns.saturating_add(APPEND_SEARCH_NS))?;
         self.add(series, &[point], |held| &mut held.appended)
     }
 
@@ -108,6 +112,15 @@ impl PointBatch {
         Ok(())
     }
 
+    /// Returns the series that have points, with the exact ones in order and without repeats.
+    pub(crate) fn into_sorted(self) -> impl Iterator<Item = (Series, SeriesPoints)> {
+        let sorted = |(series, mut points): (Series, SeriesPoints)| {
+            points.exact = in_order(points.exact);
+            (series, points)
+        };
+        self.series.into_iter().filter(|(_, points)| points.len() > 0).map(sorted)
+    }
+
     /// Returns the number of points.
     pub fn len(&self) -> usize {
         self.len
@@ -120,7 +133,7 @@ impl PointBatch {
 }
 
 /// Points in the order of time, of those at the same time only the last.
-pub(crate) fn in_order(mut points: Vec<Point>) -> Vec<Point> {
+fn in_order(mut points: Vec<Point>) -> Vec<Point> {
     if !points.is_sorted_by(|a, b| a.at_ns < b.at_ns) {
         points.sort_by_key(|point| point.at_ns);
         points.reverse();

@@ -9,8 +9,8 @@
 use super::bits::{BitReader, BitWriter};
 use super::point::Point;
 
-/// The maximum number of points in a block. Larger blocks mean fewer keys and reads, but each late
-/// or individually written point rewrites a whole block.
+/// The maximum number of points in a block. Larger blocks mean fewer keys and reads, but each fold
+/// rewrites a whole block.
 pub const BLOCK_POINTS_MAX: usize = 1_024;
 
 /// The longest encoded block: its head and first point, then at most 69 bits of time and 77 of

@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
-use super::layer::missing;
-use super::registry::SeriesRegistry;
-use super::series::SeriesId;
+use aspen_core::runtime::boxed;
+use parking_lot::Mutex;
+
+use super::head::SeriesHead;
+use super::ingest::KnownSeries;
+use super::registry::{SeriesRegistry, within_selection};
 use super::{Selector, Series, TimeSeriesError, TimeSeriesLayer, TimeSeriesOptions};
 
 /// A collection of time series. Cheap to clone.
-///
-/// It caches no series ids, because a restore or the clearing of a namespace would outdate them
-/// unnoticed.
 #[derive(Clone)]
 pub struct TimeSeries {
     pub(crate) layer: TimeSeriesLayer,
     pub(crate) registry: SeriesRegistry,
     pub(crate) options: Arc<TimeSeriesOptions>,
+    pub(crate) known: Arc<Mutex<KnownSeries>>,
 }
 
 impl TimeSeries {
@@ -29,19 +30,16 @@ impl TimeSeries {
         &self.options
     }
 
-    /// Its present options: the retention may have changed since it was opened.
-    pub(crate) async fn current_options(&self) -> Result<TimeSeriesOptions, TimeSeriesError> {
-        Ok(self.registry.entry().await?.options)
-    }
-
-    /// Changes how long points are retained, and keeps the retention of the roll-ups.
+    /// Changes how long points are retained. Roll-ups with a retention of their own keep it.
     ///
     /// # Errors
     /// As [`TimeSeriesLayer::set_retention`].
     pub async fn set_retention(&self, retention_ns: Option<i64>) -> Result<(), TimeSeriesError> {
-        let rollups = self.current_options().await?.rollups;
-        let rollups: Vec<_> = rollups.iter().map(|rollup| rollup.retention_ns).collect();
-        self.layer.set_retention(self.name(), retention_ns, &rollups).await.map(drop)
+        let change = move |options: &mut TimeSeriesOptions| {
+            options.retention_ns = retention_ns;
+            Ok(())
+        };
+        self.change_options(&change).await.map(drop)
     }
 
     /// Returns the series that match a selector, in sorted order.
@@ -49,26 +47,28 @@ impl TimeSeries {
     /// # Errors
     /// If more than [`super::SELECTED_SERIES_MAX`] series match.
     pub async fn series(&self, selector: &Selector) -> Result<Vec<Series>, TimeSeriesError> {
-        Ok(self.registry.select(selector).await?.into_keys().collect())
+        Ok(self.select_names(selector).await?.series.into_iter().map(|it| it.series).collect())
     }
 
     /// Returns all series of all metrics, in sorted order.
     ///
     /// # Errors
     /// As [`TimeSeries::series`].
+    #[boxed]
     pub async fn all_series(&self) -> Result<Vec<Series>, TimeSeriesError> {
-        let mut all = self.registry.all().await?;
-        if all.is_empty() {
-            self.registry.entry().await?;
+        let (registry, mut all, mut after) = (&self.registry, Vec::new(), None);
+        registry.entry().await?;
+        loop {
+            let page = registry.page_of(registry.keys.all_ids(), after.as_ref()).await?;
+            for (_, value) in &page {
+                all.push(SeriesHead::decode(value)?.0);
+            }
+            within_selection(all.len())?;
+            let Some((last, _)) = page.into_iter().next_back() else { break };
+            after = Some(last);
         }
-        all.sort_by(|(_, one), (_, other)| one.cmp(other));
-        Ok(all.into_iter().map(|(_, series)| series).collect())
-    }
-
-    /// Returns the id of a series, and registers it if it is new.
-    pub(crate) async fn id_of(&self, series: &Series) -> Result<SeriesId, TimeSeriesError> {
-        let mut ids = self.registry.ids_of(std::slice::from_ref(series)).await?;
-        ids.pop().ok_or_else(|| missing(self.name()))
+        all.sort();
+        Ok(all)
     }
 }
 

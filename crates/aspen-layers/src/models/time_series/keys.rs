@@ -1,16 +1,17 @@
 //! The keys of time series, all below one prefix (`docs/format.md`):
 //!
 //! * `PREFIX 00 …`: the catalog, the collections by name;
-//! * `PREFIX COLLECTION 00 …`: a collection's registry, its series by name and tags;
+//! * `PREFIX COLLECTION 00 …`: a collection's registry, with its series and their journals;
 //! * `PREFIX COLLECTION/SERIES 00 …`: the points and roll-ups of one series.
 //!
 //! Each of the three is a partition of its own, since the bytes before the first zero name it.
 
-use aspen_core::{Key, KeyRange};
+use aspen_core::{Key, KeyRange, StampPosition, Versionstamp};
 use bytes::Bytes;
 
 use super::TimeSeriesError;
-use super::series::SeriesId;
+use super::rollup::corrupt;
+use super::series::{GROUP_SERIES, SeriesGroupId, SeriesId};
 use crate::subspace::Subspace;
 use crate::tuple::PackTuple;
 
@@ -56,8 +57,22 @@ impl CatalogKeys {
 }
 
 /// The number at the end of a key.
-pub(crate) fn id_in(key: &Key) -> Option<u64> {
-    key.as_bytes().last_chunk().map(|bytes| u64::from_be_bytes(*bytes))
+pub(crate) fn id_in(key: &Key) -> Result<u64, TimeSeriesError> {
+    let id = key.as_bytes().last_chunk().map(|bytes| u64::from_be_bytes(*bytes));
+    id.ok_or_else(|| corrupt("a key", "it is truncated"))
+}
+
+pub(crate) fn group_in(key: &Key) -> Result<SeriesGroupId, TimeSeriesError> {
+    Ok(SeriesId(id_in(key)?).group())
+}
+
+/// A record's versionstamp and its number in its transaction.
+pub(crate) type JournalStamp = [u8; 14];
+
+/// Returns the time of a record's latest point, and its stamp.
+pub(crate) fn journal_place(key: &Key) -> Option<(i64, JournalStamp)> {
+    let (start, stamp) = key.as_bytes().split_last_chunk()?;
+    Some(((u64::from_be_bytes(*start.last_chunk()?) ^ SIGN).cast_signed(), *stamp))
 }
 
 /// The keys of a collection's registry.
@@ -96,9 +111,63 @@ impl RegistryKeys {
         key(&self.prefix, b'e', &[])
     }
 
-    /// The key that exists once the collection is removed: no series is added any more.
-    pub(crate) fn removed(&self) -> Result<Key, TimeSeriesError> {
-        key(&self.prefix, b'x', &[])
+    pub(crate) fn header(&self) -> Result<Key, TimeSeriesError> {
+        key(&self.prefix, b'c', &[])
+    }
+
+    /// The key of a running sweep's progress.
+    pub(crate) fn sweep(&self) -> Result<Key, TimeSeriesError> {
+        key(&self.prefix, b'w', &[])
+    }
+
+    /// The key of the id that a metric's newest series got.
+    pub(crate) fn last_id(&self, metric: &str) -> Result<Key, TimeSeriesError> {
+        Ok(self.space(b'n').pack(&(metric,))?)
+    }
+
+    pub(crate) fn group(&self, metric: &str, group: SeriesGroupId) -> Result<Key, TimeSeriesError> {
+        let start = self.groups_of(metric)?.start;
+        Ok(Key::new([&start[..], &group.first().0.to_be_bytes()].concat())?)
+    }
+
+    /// The length tells a metric from one that starts with it, whatever bytes follow.
+    pub(crate) fn groups_of(&self, metric: &str) -> Result<KeyRange, TimeSeriesError> {
+        let name = self.space(b'g').pack(&(metric.len() as u64, metric))?;
+        Ok(KeyRange::prefix(name.into_bytes()))
+    }
+
+    pub(crate) fn all_groups(&self) -> KeyRange {
+        KeyRange::prefix([&self.prefix[..], b"g"].concat())
+    }
+
+    /// The keys of a group's series, by their ids.
+    pub(crate) fn members(&self, group: SeriesGroupId) -> Result<KeyRange, TimeSeriesError> {
+        let last = self.by_id(SeriesId(group.first().0 + (GROUP_SERIES - 1)))?;
+        Ok(KeyRange::half_open(self.by_id(group.first())?.into_bytes(), last.successor()))
+    }
+
+    /// The records of a group's journal that have a point at or after a time.
+    pub(crate) fn journal(
+        &self,
+        group: SeriesGroupId,
+        from_ns: i64,
+    ) -> Result<KeyRange, TimeSeriesError> {
+        let at = |time| {
+            key(&self.prefix, b'j', &[group.first().0.to_be_bytes(), ordered(time)].concat())
+        };
+        Ok(KeyRange::half_open(at(from_ns)?.into_bytes(), at(i64::MAX)?.into_bytes()))
+    }
+
+    /// The key of a new record, and the position of its versionstamp.
+    pub(crate) fn record(
+        &self,
+        group: SeriesGroupId,
+        last_ns: i64,
+        number: u32,
+    ) -> Result<(Key, StampPosition), TimeSeriesError> {
+        let start = self.journal(group, last_ns)?.start;
+        let key = [&start[..], &Versionstamp::PLACEHOLDER, &number.to_be_bytes()].concat();
+        Ok((Key::new(key)?, StampPosition::Key(start.len() as u32)))
     }
 
     /// The key of a series' id, by its metric and tags.
@@ -114,6 +183,10 @@ impl RegistryKeys {
     /// The key of a series, by its id.
     pub(crate) fn by_id(&self, id: SeriesId) -> Result<Key, TimeSeriesError> {
         key(&self.prefix, b'i', &id.0.to_be_bytes())
+    }
+
+    pub(crate) fn by_ids(&self, ids: &[SeriesId]) -> Result<Vec<Key>, TimeSeriesError> {
+        ids.iter().map(|id| self.by_id(*id)).collect()
     }
 
     pub(crate) fn all_ids(&self) -> KeyRange {
@@ -179,7 +252,7 @@ impl SeriesKeys {
         KeyRange::prefix(self.prefix.clone())
     }
 
-    /// The key of the series' state.
+    /// The key of the state that 0.1 stored.
     pub(crate) fn state(&self) -> Result<Key, TimeSeriesError> {
         key(&self.prefix, b'h', &[])
     }
@@ -219,16 +292,11 @@ impl SeriesKeys {
         let end = |at| Ok::<_, TimeSeriesError>(self.chunk(kind, width, at)?.into_bytes());
         Ok(KeyRange::half_open(end(from)?, end(to)?))
     }
-
-    /// Points and roll-ups: all but the state.
-    pub(crate) fn contents(&self) -> [KeyRange; 3] {
-        b"bqr".map(|kind| KeyRange::prefix([&self.prefix[..], &[kind]].concat()))
-    }
 }
 
 /// The time at the end of a key.
 pub(crate) fn time_in(key: &Key) -> Option<i64> {
-    id_in(key).map(|ordered| (ordered ^ SIGN).cast_signed())
+    id_in(key).ok().map(|ordered| (ordered ^ SIGN).cast_signed())
 }
 
 const SIGN: u64 = 1 << 63;
@@ -258,7 +326,13 @@ mod tests {
         let id = SeriesId(2);
         let start = r"ts/00000000000000ab\x00";
         for (key, end) in [
-            (registry.removed(), "x"),
+            (registry.header(), "c"),
+            (registry.sweep(), "w"),
+            (registry.last_id("cpu"), r"n\x02cpu\x00"),
+            (
+                registry.group("cpu", SeriesId(35).group()),
+                r"g\x15\x03\x02cpu\x00\x00\x00\x00\x00\x00\x00\x00 ",
+            ),
             (registry.by_name(&("cpu", "host", "a")), r"s\x02cpu\x00\x02host\x00\x02a\x00"),
             (registry.by_id(id), r"i\x00\x00\x00\x00\x00\x00\x00\x02"),
             (registry.dropping(id), r"d\x00\x00\x00\x00\x00\x00\x00\x02"),

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
-use super::ingest::WriteGroups;
+use super::header::{CollectionHeader, GRACE_NS};
+use super::ingest::KnownCollections;
 use super::keys::{CatalogKeys, id_in};
-use super::registry::SeriesRegistry;
+use super::registry::{JOURNAL_MARK, SeriesRegistry};
 use super::rollup::corrupt;
 use super::{TimeSeries, TimeSeriesError, TimeSeriesOptions};
 use crate::{Namespace, RemovalProgress};
@@ -34,7 +35,15 @@ pub(crate) struct CatalogEntry {
 
 impl CatalogEntry {
     pub(crate) fn decode(value: &Value) -> Result<Self, TimeSeriesError> {
-        codec::decode(value.as_bytes()).map_err(|error| corrupt("the catalog", error))
+        match codec::decode_prefix(value.as_bytes()) {
+            Ok((entry, [] | [JOURNAL_MARK])) => Ok(entry),
+            Ok(_) => Err(corrupt("the catalog", "the collection has a newer format")),
+            Err(error) => Err(corrupt("the catalog", error)),
+        }
+    }
+
+    pub(crate) fn to_value(&self) -> Result<Value, TimeSeriesError> {
+        encoded(&(self, JOURNAL_MARK))
     }
 }
 
@@ -62,12 +71,12 @@ pub struct TimeSeriesLayer {
     database: Database,
     prefix: Bytes,
     progress: RemovalProgress,
-    pub(super) groups: Arc<WriteGroups>,
+    known: Arc<KnownCollections>,
+    clock: Option<Arc<dyn Fn() -> i64 + Send + Sync>>,
 }
 
 impl TimeSeriesLayer {
-    /// Creates a layer that uses the database's store, options and prefix. Writes are idempotent
-    /// and are retried after unknown outcomes, except those of [`super::PointBatch::append`].
+    /// Creates a layer that uses the database's store, options and prefix.
     pub fn new(database: &Database) -> Self {
         let options = RunOptions {
             idempotent: true,
@@ -79,8 +88,24 @@ impl TimeSeriesLayer {
             prefix: [database.prefix().as_bytes(), PREFIX_DEFAULT].concat().into(),
             database,
             progress: RemovalProgress::default(),
-            groups: Arc::default(),
+            known: Arc::default(),
+            clock: None,
         }
+    }
+
+    /// Measures the retention by another clock, which returns nanoseconds since the Unix epoch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_clock(self, clock: impl Fn() -> i64 + Send + Sync + 'static) -> Self {
+        Self { clock: Some(Arc::new(clock)), ..self }
+    }
+
+    /// Takes the earlier of this machine's time and the nodes', so that a wrong clock deletes
+    /// nothing too soon.
+    pub(crate) fn now_ns(&self) -> i64 {
+        let now_ms = || self.database.store().cluster_time_ms().min(runtime::unix_time_ms());
+        let now_ns = || i64::try_from(now_ms()).unwrap_or(i64::MAX).saturating_mul(1_000_000);
+        self.clock.as_ref().map_or_else(now_ns, |clock| clock())
     }
 
     /// Reports the keys that removals, drops and retention delete to `progress`.
@@ -119,14 +144,21 @@ impl TimeSeriesLayer {
         validate_name(name)?;
         options.validate()?;
         let entry = CatalogEntry { id: runtime::random_u64(), options };
+        let (created, kept_ns) = (self.handle(name, &entry), entry.options.kept_ns());
+        let mut header = CollectionHeader { kept_ns, ..CollectionHeader::default() };
+        // The first sweep waits, so that older history can be loaded into the roll-ups.
+        header.swept = header.floors(self.now_ns() - GRACE_NS, entry.options.bucket_ns);
         let body = async |tx: Transaction| match self.entry(&tx, name).await? {
             // An earlier attempt of this call has created it.
             Some(found) if found.id == entry.id => Ok(()),
             Some(_) => Err(TimeSeriesError::Exists { name: name.to_owned() }),
-            None => Ok(tx.set(self.catalog().collection(name)?, encoded(&entry)?)?),
+            None => {
+                tx.set(self.catalog().collection(name)?, entry.to_value()?)?;
+                Ok(tx.set(created.registry.keys.header()?, encoded(&header)?)?)
+            }
         };
         self.database.run(body).await?;
-        Ok(self.handle(name, &entry))
+        Ok(created)
     }
 
     /// Opens a collection.
@@ -155,8 +187,8 @@ impl TimeSeriesLayer {
     }
 
     /// Changes how long a collection retains points and roll-ups. `rollups` has one retention
-    /// period per roll-up, from narrowest to widest. Nothing is deleted until
-    /// [`TimeSeries::expire`] runs, and deleted points are not restored.
+    /// period per roll-up, from narrowest to widest. Expired data is no longer returned, and later
+    /// writes delete it. Deleted points are not restored.
     ///
     /// # Errors
     /// As [`TimeSeriesLayer::open`], or if the retention periods are invalid. The error says why.
@@ -166,25 +198,20 @@ impl TimeSeriesLayer {
         points: Option<i64>,
         rollups: &[Option<i64>],
     ) -> Result<TimeSeries, TimeSeriesError> {
-        let body = async |tx: Transaction| {
-            let mut entry = self.entry(&tx, name).await?.ok_or_else(|| missing(name))?;
-            if rollups.len() != entry.options.rollups.len() {
-                return Err(InvalidRequest::new("expected one retention per roll-up").into());
+        let rollups = rollups.to_vec();
+        let change = move |options: &mut TimeSeriesOptions| {
+            if rollups.len() != options.rollups.len() {
+                return Err(InvalidRequest::new("expected one retention per roll-up"));
             }
-            entry.options.retention_ns = points;
-            for (rollup, kept) in entry.options.rollups.iter_mut().zip(rollups) {
-                rollup.retention_ns = *kept;
-            }
-            entry.options.validate()?;
-            tx.set(self.catalog().collection(name)?, encoded(&entry)?)?;
-            Ok::<_, TimeSeriesError>(entry)
+            options.retention_ns = points;
+            options.rollups.iter_mut().zip(&rollups).for_each(|(it, kept)| it.retention_ns = *kept);
+            Ok(())
         };
-        let entry = self.database.run(body).await?;
-        Ok(self.handle(name, &entry))
+        self.open(name).await?.change_options(&change).await
     }
 
     /// Removes a collection and all its series, in bounded batches. As soon as removal starts, the
-    /// name is free, the collection cannot be opened, and open handles cannot write new series. If
+    /// name is free, the collection cannot be opened, and open handles fail. If
     /// a call fails partway, the next call finishes the removal, whichever name it is given.
     ///
     /// # Errors
@@ -194,6 +221,7 @@ impl TimeSeriesLayer {
             let Some(entry) = self.entry(&tx, name).await? else { return Ok(false) };
             tx.set(self.catalog().removing(entry.id)?, Value::try_from(name)?)?;
             tx.delete(self.catalog().collection(name)?)?;
+            tx.delete(self.registry(name, entry.id).keys.header()?)?;
             Ok::<_, TimeSeriesError>(true)
         };
         let was_there = self.database.run(body).await?;
@@ -209,8 +237,7 @@ impl TimeSeriesLayer {
     async fn finish_removals(&self) -> Result<bool, TimeSeriesError> {
         let removing = self.removals().await?;
         for (key, _) in &removing {
-            let id = id_in(key).ok_or_else(|| corrupt("the catalog", "a key without an id"))?;
-            self.registry("", id).clear().await?;
+            self.registry("", id_in(key)?).clear().await?;
             let body = async |tx: Transaction| Ok::<_, TimeSeriesError>(tx.delete(key.clone())?);
             self.database.run(body).await?;
         }
@@ -236,7 +263,8 @@ impl TimeSeriesLayer {
 
     fn handle(&self, name: &str, entry: &CatalogEntry) -> TimeSeries {
         let (registry, options) = (self.registry(name, entry.id), entry.options.clone().into());
-        TimeSeries { layer: self.clone(), registry, options }
+        let known = self.known.of(registry.keys.whole_collection().start);
+        TimeSeries { layer: self.clone(), registry, options, known }
     }
 
     async fn entry(

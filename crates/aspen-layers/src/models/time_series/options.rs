@@ -12,7 +12,7 @@ const DAY_NS: i64 = 24 * HOUR_NS;
 /// The widest bucket, in nanoseconds: 31 days.
 pub const BUCKET_NS_MAX: i64 = 31 * DAY_NS;
 
-/// The maximum number of roll-ups in a collection. Every point updates all of them.
+/// The maximum number of roll-ups in a collection.
 pub const ROLLUPS_MAX: usize = 8;
 
 /// The maximum ratio between the widths of consecutive roll-ups: the number of minutes in a day. A
@@ -24,7 +24,8 @@ pub(crate) const ROLLUP_RATIO_MAX: i64 = 1_440;
 pub struct RollupOptions {
     /// How wide a window is, in nanoseconds.
     pub width_ns: i64,
-    /// How long windows are retained, in nanoseconds; `None` means forever.
+    /// How long windows are retained, in nanoseconds. `None` means forever, and 0 as long as the
+    /// points.
     pub retention_ns: Option<i64>,
 }
 
@@ -39,15 +40,16 @@ impl RollupOptions {
 /// collection is created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeSeriesOptions {
-    /// The width of buckets, the time ranges by which points are stored and deleted, in
-    /// nanoseconds, up to [`BUCKET_NS_MAX`]. The default is a day. With narrower ones, old points
-    /// are deleted sooner; with wider ones, points that are far apart share larger blocks.
+    /// The width of buckets, the time ranges by which points are deleted, in
+    /// nanoseconds, up to [`BUCKET_NS_MAX`]. The default is a day. With narrower ones, expired
+    /// points free their space sooner, and writers do more upkeep.
     pub bucket_ns: i64,
     /// How long points are retained, in nanoseconds; `None` means forever.
     pub retention_ns: Option<i64>,
-    /// The roll-ups, from narrowest to widest; by default one minute and one hour. Each width must
-    /// divide the next, and the last must divide the bucket width. Each roll-up must be retained at
-    /// least as long as the previous one, and the first at least as long as the points.
+    /// The roll-ups, from narrowest to widest. By default, minutes are kept as long as the points,
+    /// and hours forever. Each width must divide the next, and the last must divide the bucket
+    /// width. Each roll-up must be retained at least as long as the previous one, and the first at
+    /// least as long as the points.
     pub rollups: Vec<RollupOptions>,
     /// Whether roll-ups store sketches for percentiles. A sketch takes about two bytes per distinct
     /// value in a window, where values are distinct if they differ by more than 2 %. Without
@@ -60,7 +62,10 @@ impl Default for TimeSeriesOptions {
         Self {
             bucket_ns: DAY_NS,
             retention_ns: None,
-            rollups: [MINUTE_NS, HOUR_NS].map(RollupOptions::of_width).to_vec(),
+            rollups: vec![
+                RollupOptions { width_ns: MINUTE_NS, retention_ns: Some(0) },
+                RollupOptions::of_width(HOUR_NS),
+            ],
             percentiles: true,
         }
     }
@@ -79,6 +84,15 @@ impl TimeSeriesOptions {
         InvalidRequest::check_limit("ROLLUPS_MAX", ROLLUPS_MAX, self.rollups.len())?;
         self.validate_widths()?;
         self.validate_retention()
+    }
+
+    /// Returns how long the points and each roll-up are kept, in nanoseconds.
+    pub fn kept_ns(&self) -> Vec<Option<i64>> {
+        let own = |it: &RollupOptions| match it.retention_ns {
+            Some(0) => self.retention_ns,
+            own => own,
+        };
+        std::iter::once(self.retention_ns).chain(self.rollups.iter().map(own)).collect()
     }
 
     fn validate_widths(&self) -> Result<(), InvalidRequest> {
@@ -103,9 +117,8 @@ impl TimeSeriesOptions {
     }
 
     fn validate_retention(&self) -> Result<(), InvalidRequest> {
-        let kept = self.rollups.iter().map(|rollup| rollup.retention_ns);
         let mut shorter = Some(0);
-        for kept in std::iter::once(self.retention_ns).chain(kept) {
+        for kept in self.kept_ns() {
             let is_longer = match (shorter, kept) {
                 (_, None) => true,
                 (None, Some(_)) => false,

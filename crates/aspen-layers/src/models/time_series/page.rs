@@ -1,25 +1,21 @@
 //! Pages of points, which all show the same state.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use aspen_core::runtime::boxed;
-use aspen_core::{InvalidRequest, KeyValue, Position};
-use aspen_txn::{RangeQuery, Snapshot};
+use aspen_core::{InvalidRequest, Position};
+use aspen_txn::Snapshot;
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 
-use super::blocks::{block_queries, decoded};
 use super::point::validate_time;
 use super::read::within_limit;
-use super::registry::{LOOKED_UP_AT_ONCE, id_of, series_of};
-use super::rollup::corrupt;
-use super::series::SeriesId;
-use super::state::SeriesState;
+use super::selection::{JournalRead, SelectedSeries, SelectionScope};
 use super::{Point, Selector, Series, TimeSeries, TimeSeriesError};
 
-/// Few, because a page usually ends within its first blocks.
-const BLOCKS_READ_AHEAD: u32 = 16;
+/// How many series share a read of their journals.
+const SERIES_READ_AHEAD: usize = 32;
 
 /// The result of [`TimeSeries::points_page`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -48,6 +44,7 @@ impl TimeSeries {
     /// # Errors
     /// If `limit` is not between 1 and [`READ_POINTS_MAX`](super::READ_POINTS_MAX), or the cursor
     /// has expired.
+    #[boxed]
     pub async fn points_page(
         &self,
         selector: &Selector,
@@ -61,104 +58,73 @@ impl TimeSeries {
         if limit == 0 {
             return Err(InvalidRequest::new("the limit must be at least 1").into());
         }
-        let (snapshot, names) = self.start_page(selector, cursor).await?;
-        let (mut page, mut room, mut next) = (PointPage::default(), limit, Some(names));
-        while let Some(names) = next {
-            let names = snapshot.get_range(names).await?;
-            for (id, series) in self.matching(&snapshot, &names.entries, selector).await? {
-                let resumed = cursor.filter(|cursor| cursor.series == series);
+        let scope = &SelectionScope::new(selector, times.start, JournalRead::None);
+        let mut selection = self.select_in(self.page_snapshot(cursor).await?, scope).await?;
+        let rest = std::mem::take(&mut selection.series).into_iter();
+        let mut rest = rest.skip_while(|it| cursor.is_some_and(|cursor| it.series < cursor.series));
+        let (mut page, mut room) = (PointPage::default(), limit);
+        loop {
+            let some = rest.by_ref().take(SERIES_READ_AHEAD).collect();
+            let some = self.with_pending(&selection.snapshot, some, times.start).await?;
+            if some.is_empty() {
+                return Ok(page);
+            }
+            for selected in some {
+                let resumed = cursor.filter(|cursor| cursor.series == selected.series);
                 let times = resumed.map_or(times.start, |cursor| cursor.at_ns)..times.end;
-                let mut points = self.points_at(&snapshot, id, times, room + 1).await?;
+                let mut points = self.points_of(&selection, &selected, times, room + 1).await?;
                 if let Some(&Point { at_ns, .. }) = points.get(room) {
-                    let position = snapshot.position().encode()?;
+                    let position = selection.snapshot.position().encode()?;
                     let (series, collection) =
-                        (series.clone(), self.registry.keys.whole_collection().start);
+                        (selected.series.clone(), self.registry.keys.whole_collection().start);
                     page.cursor = Some(PointCursor { position, series, collection, at_ns });
                 }
                 points.truncate(room);
                 room -= points.len();
-                if !points.is_empty() {
-                    page.series.push((series, points));
-                }
+                page.series.extend((!points.is_empty()).then_some((selected.series, points)));
                 if page.cursor.is_some() {
                     return Ok(page);
                 }
             }
-            next = names.next;
         }
-        if page.series.is_empty() && cursor.is_none() {
-            // The collection may be gone.
-            self.registry.entry().await?;
-        }
-        Ok(page)
     }
 
-    /// Returns a page's snapshot, and the query for the names of the remaining series.
-    #[boxed]
-    async fn start_page(
+    async fn page_snapshot(
         &self,
-        selector: &Selector,
         cursor: Option<&PointCursor>,
-    ) -> Result<(Snapshot, RangeQuery), TimeSeriesError> {
-        let (database, keys) = (&self.registry.database, &self.registry.keys);
-        let mut names = keys.of_metric(&selector.metric)?;
-        let snapshot = match cursor {
-            None => database.snapshot_of(&keys.whole_collection()).await?,
-            Some(cursor) if cursor.collection != keys.whole_collection().start => {
-                return Err(InvalidRequest::new("the cursor belongs to another collection").into());
+    ) -> Result<Snapshot, TimeSeriesError> {
+        let (database, keys) = (&self.registry.database, self.registry.keys.whole_collection());
+        match cursor {
+            None => Ok(database.snapshot_of(&keys).await?),
+            Some(cursor) if cursor.collection != keys.start => {
+                Err(InvalidRequest::new("the cursor belongs to another collection").into())
             }
-            Some(PointCursor { position, series, at_ns, .. }) => {
+            Some(PointCursor { position, at_ns, .. }) => {
                 validate_time(*at_ns)?;
-                names.start = self.registry.name_key(series)?.into_bytes();
-                database.resume_snapshot(Position::decode(position)?, keys.whole_collection())
+                Ok(database.resume_snapshot(Position::decode(position)?, keys))
             }
-        };
-        Ok((snapshot, RangeQuery::new(names).page(LOOKED_UP_AT_ONCE as u32)))
+        }
     }
 
-    #[boxed]
-    async fn matching(
+    /// Reads the pending points of series, and returns them in their order.
+    async fn with_pending(
         &self,
         snapshot: &Snapshot,
-        names: &[KeyValue],
-        selector: &Selector,
-    ) -> Result<Vec<(SeriesId, Series)>, TimeSeriesError> {
-        let ids = names.iter().map(|name| id_of(&name.value)).collect::<Result<Vec<_>, _>>()?;
-        let keys: Result<Vec<_>, _> = ids.iter().map(|id| self.registry.keys.by_id(*id)).collect();
-        let mut matching = Vec::new();
-        for (id, entry) in ids.into_iter().zip(snapshot.get_many(&keys?).await?) {
-            let entry = entry.ok_or_else(|| corrupt("the registry", "unknown series id"))?;
-            matching.push((id, series_of(&entry.value)?));
+        series: Vec<SelectedSeries>,
+        from_ns: i64,
+    ) -> Result<Vec<SelectedSeries>, TimeSeriesError> {
+        let mut groups = BTreeMap::<_, BTreeMap<_, _>>::new();
+        series
+            .into_iter()
+            .for_each(|it| _ = groups.entry(it.id.group()).or_default().insert(it.id, it));
+        let mut all = Vec::new();
+        for (group, mut members) in groups {
+            JournalRead::From(from_ns)
+                .read(snapshot, &self.registry.keys, group, &mut members)
+                .await?;
+            all.extend(members.into_values());
         }
-        matching.retain(|(_, series)| selector.matches(series));
-        Ok(matching)
-    }
-
-    /// Reads whole blocks until there are `wanted` points.
-    #[boxed]
-    async fn points_at(
-        &self,
-        snapshot: &Snapshot,
-        id: SeriesId,
-        times: Range<i64>,
-        wanted: usize,
-    ) -> Result<Vec<Point>, TimeSeriesError> {
-        let (keys, mut found) = (self.registry.series_keys(id), Vec::new());
-        let state = snapshot.get(&keys.state()?).await?.map(|entry| entry.value);
-        let state = SeriesState::of(state.as_ref())?;
-        let times = times.start.max(state.floor())..times.end;
-        if state.dropped || times.is_empty() {
-            return Ok(found);
-        }
-        let [first, rest] = block_queries(&keys, self.options.bucket_ns, &times)?;
-        let mut blocks =
-            snapshot.stream(first).chain(snapshot.stream(rest.page(BLOCKS_READ_AHEAD)));
-        while found.len() < wanted
-            && let Some(block) = blocks.try_next().await?
-        {
-            let points = decoded(&block.value)?.into_iter();
-            found.extend(points.filter(|point| times.contains(&point.at_ns)));
-        }
-        Ok(found)
+        all.sort_by(|one, other| one.series.cmp(&other.series));
+        Ok(all)
     }
 }

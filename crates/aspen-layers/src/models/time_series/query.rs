@@ -1,13 +1,22 @@
 //! Queries over series, and their results.
 
-mod calendar;
+mod fill;
 mod plan;
 mod run;
+mod series;
+mod windows;
+
+use std::ops::Range;
 
 use aspen_core::InvalidRequest;
+use jiff::tz::TimeZone;
 
+use self::windows::{DAY_NS, QueryWindows, WindowSize};
+use super::blocks::overlap;
 use super::point::validate_time;
 use super::{Aggregate, Selector};
+
+pub use fill::Fill;
 
 /// The maximum number of windows in a result, across all groups.
 pub const QUERY_WINDOWS_MAX: usize = 100_000;
@@ -16,7 +25,9 @@ pub const QUERY_WINDOWS_MAX: usize = 100_000;
 pub const QUERY_AGGREGATES_MAX: usize = 16;
 
 /// The widest window, in nanoseconds: 366 days.
-pub const WINDOW_NS_MAX: i64 = 366 * 24 * 3_600 * 1_000_000_000;
+pub const WINDOW_NS_MAX: i64 = 366 * DAY_NS;
+
+const WINDOW_NS_TOO_WIDE: i64 = WINDOW_NS_MAX + 1;
 
 /// Which series are aggregated together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,9 +57,8 @@ pub struct Query {
     pub(crate) selector: Selector,
     pub(crate) from_ns: i64,
     pub(crate) to_ns: i64,
-    pub(crate) window_ns: Option<i64>,
-    /// The width of calendar windows. `window_ns` is then a day, of which they are multiples.
-    pub(crate) window_months: Option<u16>,
+    windows: QueryWindows,
+    fill: Option<Fill>,
     pub(crate) aggregates: Vec<Aggregate>,
     pub(crate) grouping: Grouping,
     pub(crate) rollups: bool,
@@ -62,25 +72,43 @@ impl Query {
             selector,
             from_ns,
             to_ns,
-            window_ns: None,
-            window_months: None,
+            windows: QueryWindows::default(),
+            fill: None,
             aggregates: vec![Aggregate::Average],
             grouping: Grouping::All,
             rollups: true,
         }
     }
 
-    /// Computes one result per window of this width, in nanoseconds. Windows are aligned to
-    /// multiples of the width since the Unix epoch; the first and last are clipped to the query's
-    /// time range.
-    pub fn windows(self, width_ns: i64) -> Self {
-        Self { window_ns: Some(width_ns), window_months: None, ..self }
+    /// Computes one result per window of this width, in nanoseconds. Windows start at multiples of
+    /// the width since 1970, except that weeks start on Monday. The first and last are clipped to
+    /// the query's time range.
+    pub fn windows(mut self, width_ns: i64) -> Self {
+        self.windows.size = WindowSize::Nanoseconds(width_ns);
+        self
     }
 
-    /// Computes one result per window of this many calendar months in UTC: 3 gives quarters, and 12
-    /// years. Windows are aligned to January of the year 0, and clipped to the query's time range.
-    pub fn calendar_months(self, months: u16) -> Self {
-        Self { window_ns: Some(calendar::DAY_NS), window_months: Some(months), ..self }
+    /// Computes one result per window of this many calendar months: 3 gives quarters, and 12 years.
+    /// Windows are aligned to January of the year 0, and clipped to the query's time range.
+    pub fn calendar_months(mut self, months: u16) -> Self {
+        self.windows.size = WindowSize::Months(months);
+        self
+    }
+
+    /// Aligns the windows to the clocks of a time zone, such as `Europe/Berlin`, instead of UTC. A
+    /// day then has 23 or 25 hours when the clocks change.
+    ///
+    /// # Errors
+    /// If the system's time zone database has no such zone.
+    pub fn in_zone(mut self, name: &str) -> Result<Self, InvalidRequest> {
+        let zone = TimeZone::get(name).map_err(|error| InvalidRequest::new(error.to_string()))?;
+        self.windows.zone = Some(zone);
+        Ok(self)
+    }
+
+    /// Returns windows without points too, instead of omitting them.
+    pub fn fill(self, fill: Fill) -> Self {
+        Self { fill: Some(fill), ..self }
     }
 
     /// The aggregates to compute, instead of the average.
@@ -113,11 +141,11 @@ impl Query {
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         validate_time(self.from_ns)?;
         validate_time(self.to_ns)?;
-        if self.window_ns.is_some_and(|width| !(1..=WINDOW_NS_MAX).contains(&width)) {
+        if matches!(self.windows.size, WindowSize::Nanoseconds(..1 | WINDOW_NS_TOO_WIDE..)) {
             let detail = format!("a window must be 1 to {WINDOW_NS_MAX} ns wide (WINDOW_NS_MAX)");
             return Err(InvalidRequest::new(detail));
         }
-        if self.window_months == Some(0) {
+        if self.windows.size == WindowSize::Months(0) {
             return Err(InvalidRequest::new("a calendar window must have at least one month"));
         }
         let count = self.aggregates.len();
@@ -129,8 +157,33 @@ impl Query {
     }
 
     pub(crate) fn needs_sketch(&self) -> bool {
-        self.aggregates.iter().any(Aggregate::needs_sketch)
+        self.aggregates.iter().any(|aggregate| matches!(aggregate, Aggregate::Percentile(_)))
     }
+
+    fn needs_counter(&self) -> bool {
+        self.aggregates.iter().any(|it| matches!(it, Aggregate::Rate | Aggregate::Increase))
+    }
+
+    fn times(&self) -> Range<i64> {
+        self.from_ns..self.to_ns
+    }
+
+    /// Returns the first time from which a window is not cut.
+    fn whole_window_from(&self, at_ns: i64) -> i64 {
+        match self.windows.size {
+            WindowSize::Whole => at_ns,
+            _ => self.windows.at(at_ns - 1).end.min(self.to_ns),
+        }
+    }
+
+    /// Returns the window of a time in the query's range.
+    fn window_at(&self, at_ns: i64) -> Range<i64> {
+        overlap(&self.windows.at(at_ns), &self.times())
+    }
+}
+
+fn too_many_windows(count: usize) -> Result<(), InvalidRequest> {
+    InvalidRequest::check_limit("QUERY_WINDOWS_MAX", QUERY_WINDOWS_MAX, count)
 }
 
 /// A window of a result.
@@ -149,7 +202,7 @@ pub struct Window {
 pub struct Group {
     /// The tags that the series have in common: those grouped by, or all of a single series.
     pub tags: Vec<(String, String)>,
-    /// How many series there are.
+    /// How many of its series contribute to a window.
     pub series: usize,
     /// The windows that have points, in order.
     pub windows: Vec<Window>,

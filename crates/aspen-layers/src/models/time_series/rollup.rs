@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::TimeSeriesError;
+use super::keys::ChunkKind;
 use super::point::floor;
 use super::sketch::{Sketch, StoredSketch};
 use super::summary::Summary;
@@ -21,11 +22,12 @@ pub(crate) const SKETCH_WINDOWS: i64 = 10;
 const FORMAT: u8 = 1;
 
 /// What is stored of a window of a roll-up.
-pub(crate) trait RollupValue: Clone + Sized {
+pub(crate) trait RollupValue: Clone + Sized + Send {
     /// Its stored form.
     type Stored: Serialize + DeserializeOwned;
     /// How many windows a chunk holds.
     const WINDOWS: i64;
+    const KIND: ChunkKind;
 
     fn store(&self) -> Self::Stored;
     /// `None` when the stored form is invalid.
@@ -35,6 +37,7 @@ pub(crate) trait RollupValue: Clone + Sized {
 impl RollupValue for Summary {
     type Stored = Self;
     const WINDOWS: i64 = SUMMARY_WINDOWS;
+    const KIND: ChunkKind = ChunkKind::Summaries;
 
     fn store(&self) -> Self {
         *self
@@ -48,6 +51,7 @@ impl RollupValue for Summary {
 impl RollupValue for Sketch {
     type Stored = StoredSketch;
     const WINDOWS: i64 = SKETCH_WINDOWS;
+    const KIND: ChunkKind = ChunkKind::Sketches;
 
     fn store(&self) -> StoredSketch {
         self.into()

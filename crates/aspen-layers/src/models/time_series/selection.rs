@@ -1,195 +1,211 @@
-//! Finds the series that match a selector, and a snapshot to read them from.
+//! Finds the series that match a selector, with their heads and pending points, in one snapshot.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod candidates;
+mod pending;
+
+use std::collections::BTreeMap;
 
 use aspen_core::runtime::boxed;
-use aspen_core::{InvalidRequest, KeyRange, KeyValue, Position};
+use aspen_core::{GATHER_SCANS_MAX, GatherRequest, GatherScan, Key, Position, Value};
 use aspen_txn::{RangeQuery, Snapshot};
-use futures_util::TryStreamExt;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 
+use self::candidates::SeriesCandidates;
+use super::blocks::{SeriesSource, StoredSeries};
+use super::head::{NO_FLOOR, SeriesHead};
+use super::header::{CollectionHeader, decode_record};
+use super::journal::PendingPoint;
 use super::keys::{SeriesKeys, id_in};
-use super::registry::{LOOKED_UP_AT_ONCE, SeriesRegistry, id_of, series_of, within_selection};
-use super::rollup::corrupt;
-use super::series::SeriesId;
-use super::state::SeriesState;
-use super::{Matcher, Selector, Series, TimeSeriesError};
+use super::registry::within_selection;
+use super::series::{GROUP_SERIES, SeriesGroupId, SeriesId};
+use super::{Selector, Series, TimeSeries, TimeSeriesError};
+
+pub(crate) use pending::JournalRead;
 
 /// A snapshot for up to this many series covers only them, so it does not delay writes to others.
 const NARROW_SNAPSHOT_SERIES_MAX: usize = 16;
 
-/// The series that match a selector in one state of the collection.
-pub(crate) struct Selection {
-    pub(crate) series: BTreeMap<Series, SeriesId>,
-    /// That state. `None` if the store has several shards but no cross-shard snapshots.
-    pub(crate) snapshot: Option<Snapshot>,
+/// The groups in one request, which has two scans for each.
+const GROUPS_AT_ONCE: usize = GATHER_SCANS_MAX / 2;
+
+const REQUESTS_IN_FLIGHT: usize = 4;
+
+/// What a selection is for.
+pub(crate) struct SelectionScope {
+    pub(crate) selector: Selector,
+    /// Series that have no point from this time on are left out, as far as the journal is read.
+    pub(crate) since_ns: i64,
+    pub(crate) journal: JournalRead,
 }
 
-impl SeriesRegistry {
-    /// The series that a selector matches, in their order.
+impl SelectionScope {
+    pub(crate) fn new(selector: &Selector, since_ns: i64, journal: JournalRead) -> Self {
+        Self { selector: selector.clone(), since_ns, journal }
+    }
+}
+
+pub(crate) struct SelectedSeries {
+    pub(crate) series: Series,
+    pub(crate) id: SeriesId,
+    pub(crate) head: SeriesHead,
+    pub(crate) pending: Vec<PendingPoint>,
+}
+
+/// The series that match a selector in one state of the collection, in their order.
+pub(crate) struct Selection {
+    pub(crate) snapshot: Snapshot,
+    pub(crate) header: CollectionHeader,
+    pub(crate) series: Vec<SelectedSeries>,
+}
+
+impl TimeSeries {
+    /// Selects series without their pending points.
+    pub(crate) async fn select_names(
+        &self,
+        selector: &Selector,
+    ) -> Result<Selection, TimeSeriesError> {
+        self.select(&SelectionScope::new(selector, NO_FLOOR, JournalRead::None)).await
+    }
+
+    /// Selects series in a snapshot that may cover only the registry.
     #[boxed]
     pub(crate) async fn select(
         &self,
-        selector: &Selector,
-    ) -> Result<BTreeMap<Series, SeriesId>, TimeSeriesError> {
-        self.select_in(&self.database.snapshot_of(&self.keys.all()).await?, selector).await
+        scope: &SelectionScope,
+    ) -> Result<Selection, TimeSeriesError> {
+        let (database, keys) = (&self.registry.database, &self.registry.keys);
+        let mut snapshot =
+            database.snapshot_gathering(self.first_request(&scope.selector)?).await?;
+        if snapshot.get(&keys.header()?).await?.is_none() {
+            // Heads are computed from the points.
+            snapshot = database.snapshot_of(&keys.whole_collection()).await?;
+        }
+        self.select_in(snapshot, scope).await
     }
 
     /// Selects series in a snapshot that also covers their points.
     #[boxed]
     pub(crate) async fn select_to_read(
         &self,
-        selector: &Selector,
+        scope: &SelectionScope,
     ) -> Result<Selection, TimeSeriesError> {
-        let (store, collection) = (self.database.store(), self.keys.whole_collection());
-        let snapshot = self.database.snapshot_of(&self.keys.all()).await?;
-        let series = self.select_in(&snapshot, selector).await?;
-        if series.is_empty() || matches!(snapshot.position(), Position::Sole(_)) {
-            let covers_all = store.sole_shard(&collection).is_some() || store.shards().is_some();
-            return Ok(Selection { series, snapshot: covers_all.then_some(snapshot) });
+        let (database, keys) = (&self.registry.database, &self.registry.keys);
+        let first = self.select(scope).await?;
+        let is_folded = |selected: &&SelectedSeries| selected.head.last().is_some();
+        let folded = |selection: &Selection| -> Vec<SeriesId> {
+            selection.series.iter().filter(is_folded).map(|selected| selected.id).collect()
+        };
+        let ids = folded(&first);
+        if ids.is_empty() || matches!(first.snapshot.position(), Position::Sole(_)) {
+            return Ok(first);
         }
-        if series.len() <= NARROW_SNAPSHOT_SERIES_MAX {
-            let ranges = series.values().map(|id| self.series_keys(*id).all());
-            let ranges = ranges.chain([self.keys.all()]).collect();
-            let snapshot = self.database.snapshot_of_ranges(ranges).await?;
-            if self.select_in(&snapshot, selector).await? == series {
-                return Ok(Selection { series, snapshot: Some(snapshot) });
+        let is_migrated = first.snapshot.get(&keys.header()?).await?.is_some();
+        if is_migrated && ids.len() <= NARROW_SNAPSHOT_SERIES_MAX {
+            let ranges = ids.iter().map(|id| keys.series(*id).all()).chain([keys.all()]).collect();
+            let narrow = self.select_in(database.snapshot_of_ranges(ranges).await?, scope).await?;
+            if folded(&narrow) == ids {
+                return Ok(narrow);
             }
         }
-        let snapshot = self.database.snapshot_of(&collection).await?;
-        let series = self.select_in(&snapshot, selector).await?;
-        Ok(Selection { series, snapshot: Some(snapshot) })
-    }
-
-    /// Returns the snapshot to read a series from, given its selection's, and the series' state.
-    pub(crate) async fn begin_read(
-        &self,
-        selected: Option<&Snapshot>,
-        keys: &SeriesKeys,
-    ) -> Result<(Snapshot, SeriesState), TimeSeriesError> {
-        let snapshot = match selected {
-            Some(snapshot) => snapshot.clone(),
-            None => self.database.snapshot_of(&keys.all()).await?,
-        };
-        let state = snapshot.get(&keys.state()?).await?.map(|entry| entry.value);
-        Ok((snapshot, SeriesState::of(state.as_ref())?))
+        self.select_in(database.snapshot_of(&keys.whole_collection()).await?, scope).await
     }
 
     #[boxed]
-    async fn select_in(
+    pub(crate) async fn select_in(
         &self,
-        snapshot: &Snapshot,
-        selector: &Selector,
-    ) -> Result<BTreeMap<Series, SeriesId>, TimeSeriesError> {
-        let mut candidates: Option<BTreeSet<SeriesId>> = None;
-        for matcher in &selector.matchers {
-            let Some(ids) = self.indexed(snapshot, &selector.metric, matcher).await? else {
-                continue;
-            };
-            candidates = Some(match candidates {
-                Some(candidates) => candidates.intersection(&ids).copied().collect(),
-                None => ids,
-            });
-        }
-        let mut series = match candidates {
-            Some(ids) => self.named(snapshot, ids.into_iter().collect()).await?,
-            None => self.all_of_metric(snapshot, &selector.metric).await?,
-        };
-        series.retain(|series, _| selector.matches(series));
-        if series.is_empty() {
+        snapshot: Snapshot,
+        scope: &SelectionScope,
+    ) -> Result<Selection, TimeSeriesError> {
+        let header = snapshot.get(&self.registry.keys.header()?).await?;
+        let header: Option<CollectionHeader> = decode_record(header.as_ref().map(|it| &it.value))?;
+        if header.is_none() {
             // The collection may be gone.
-            self.entry().await?;
+            self.registry.entry().await?;
         }
-        Ok(series)
-    }
-
-    /// The ids of the series for which a matcher holds, from the tag index; `None` for a matcher
-    /// that the index cannot answer.
-    async fn indexed(
-        &self,
-        snapshot: &Snapshot,
-        metric: &str,
-        matcher: &Matcher,
-    ) -> Result<Option<BTreeSet<SeriesId>>, TimeSeriesError> {
-        let Some(ranges) = self.index_ranges(metric, matcher)? else { return Ok(None) };
-        let mut ids = BTreeSet::new();
-        for range in ranges {
-            let mut entries = snapshot.stream(RangeQuery::new(range).page(10_000));
-            while let Some(KeyValue { key, .. }) = entries.try_next().await? {
-                let id = id_in(&key).ok_or_else(|| corrupt("the tag index", "truncated key"))?;
-                ids.insert(SeriesId(id));
-                within_selection(ids.len())?;
+        let groups = self.candidates(&snapshot, scope, header.is_some()).await?;
+        let groups: Vec<_> = groups.into_iter().collect();
+        let mut series = Vec::new();
+        {
+            let reads =
+                groups.chunks(GROUPS_AT_ONCE).map(|it| self.read_groups_of(&snapshot, scope, it));
+            let mut reads = stream::iter(reads.collect::<Vec<_>>()).buffered(REQUESTS_IN_FLIGHT);
+            while let Some(more) = reads.try_next().await? {
+                series.extend(more);
+                within_selection(series.len())?;
             }
         }
-        Ok(Some(ids))
+        series.sort_by(|one, other| one.series.cmp(&other.series));
+        Ok(Selection { snapshot, header: header.unwrap_or_default(), series })
     }
 
-    /// The ranges of the tag index that list a matcher's series; `None` for a negation.
-    fn index_ranges(
-        &self,
-        metric: &str,
-        matcher: &Matcher,
-    ) -> Result<Option<Vec<KeyRange>>, TimeSeriesError> {
-        let tagged = |tag, value| self.keys.all_tagged(metric, tag, value);
-        Ok(match matcher {
-            Matcher::In { tag, values } => Some(
-                values.iter().map(|value| tagged(tag, Some(value))).collect::<Result<_, _>>()?,
-            ),
-            Matcher::Exists { tag } => Some(vec![tagged(tag, None)?]),
-            Matcher::Not(_) => None,
-        })
-    }
-
-    /// Refuses a negated tag or value that excludes no series, as a misspelt one does.
     #[boxed]
-    pub(crate) async fn check_negations(&self, selector: &Selector) -> Result<(), TimeSeriesError> {
-        let metric = &selector.metric;
-        for matcher in &selector.matchers {
-            let Matcher::Not(excluded) = matcher else { continue };
-            let (Matcher::In { tag, .. } | Matcher::Exists { tag }) = &**excluded else { continue };
-            let snapshot = self.database.snapshot_of(&self.keys.all()).await?;
-            for range in self.index_ranges(metric, excluded)?.into_iter().flatten() {
-                if snapshot.stream(RangeQuery::new(range).limit(1)).try_next().await?.is_none() {
-                    let problem = format!(
-                        "the negated condition on tag {tag:?}, or one of its values, excludes no \
-                         series of metric {metric:?}, so nothing was dropped; check its spelling, \
-                         or leave it out"
-                    );
-                    return Err(InvalidRequest::new(problem).into());
+    async fn read_groups_of(
+        &self,
+        snapshot: &Snapshot,
+        scope: &SelectionScope,
+        groups: &[(SeriesGroupId, SeriesCandidates)],
+    ) -> Result<Vec<SelectedSeries>, TimeSeriesError> {
+        let keys = &self.registry.keys;
+        let mut request = GatherRequest { within: keys.all(), keys: Vec::new(), scans: Vec::new() };
+        for (group, candidates) in groups {
+            match candidates {
+                SeriesCandidates::All => {
+                    request.scans.push(GatherScan::new(keys.members(*group)?, GROUP_SERIES as u32));
                 }
+                SeriesCandidates::Some(ids) => request.keys.extend(keys.by_ids(ids)?),
             }
+            request.scans.extend(scope.journal.first_scan(keys, *group)?);
         }
-        Ok(())
+        snapshot.gather(request).await?;
+        let reads = groups.iter().map(|(group, it)| self.read_group(snapshot, scope, *group, it));
+        let found = futures_util::future::try_join_all(reads.collect::<Vec<_>>()).await?;
+        Ok(found.into_iter().flatten().collect())
     }
 
-    async fn named(
+    #[boxed]
+    async fn read_group(
         &self,
         snapshot: &Snapshot,
-        ids: Vec<SeriesId>,
-    ) -> Result<BTreeMap<Series, SeriesId>, TimeSeriesError> {
-        let mut named = BTreeMap::new();
-        for ids in ids.chunks(LOOKED_UP_AT_ONCE) {
-            let keys = ids.iter().map(|id| self.keys.by_id(*id)).collect::<Result<Vec<_>, _>>()?;
-            let found = snapshot.get_many(&keys).await?;
-            for (id, entry) in ids.iter().zip(found) {
-                let entry = entry.ok_or_else(|| corrupt("the tag index", "unknown series id"))?;
-                named.insert(series_of(&entry.value)?, *id);
+        scope: &SelectionScope,
+        group: SeriesGroupId,
+        candidates: &SeriesCandidates,
+    ) -> Result<Vec<SelectedSeries>, TimeSeriesError> {
+        let keys = &self.registry.keys;
+        let entries: Vec<(Key, Value)> = match candidates {
+            SeriesCandidates::All => {
+                snapshot.entries(RangeQuery::new(keys.members(group)?)).try_collect().await?
+            }
+            SeriesCandidates::Some(ids) => {
+                let found = snapshot.get_many(&keys.by_ids(ids)?).await?.into_iter().flatten();
+                found.map(|entry| (entry.key, entry.value)).collect()
+            }
+        };
+        let mut members = BTreeMap::new();
+        for (key, value) in entries {
+            let ((series, head), id) = (SeriesHead::decode(&value)?, SeriesId(id_in(&key)?));
+            if scope.selector.matches(&series) {
+                let head = match head {
+                    Some(head) => head,
+                    None => self.computed_head(snapshot, id).await?,
+                };
+                members.insert(id, SelectedSeries { series, id, head, pending: Vec::new() });
             }
         }
-        Ok(named)
+        scope.journal.read(snapshot, keys, group, &mut members).await?;
+        let is_alive = |selected: &SelectedSeries| {
+            matches!(scope.journal, JournalRead::None)
+                || !selected.pending.is_empty()
+                || selected.head.last().is_some_and(|last| last.at_ns >= scope.since_ns)
+        };
+        Ok(members.into_values().filter(is_alive).collect())
     }
 
-    async fn all_of_metric(
-        &self,
-        snapshot: &Snapshot,
-        metric: &str,
-    ) -> Result<BTreeMap<Series, SeriesId>, TimeSeriesError> {
-        let range = RangeQuery::new(self.keys.of_metric(metric)?).page(10_000);
-        let mut entries = snapshot.stream(range);
-        let mut ids = Vec::new();
-        while let Some(KeyValue { value, .. }) = entries.try_next().await? {
-            ids.push(id_of(&value)?);
-            within_selection(ids.len())?;
-        }
-        self.named(snapshot, ids).await
+    pub(crate) fn stored<'a>(
+        &'a self,
+        source: &'a Snapshot,
+        keys: &'a SeriesKeys,
+        head: &'a SeriesHead,
+    ) -> StoredSeries<'a, Snapshot> {
+        StoredSeries { source, keys, options: &self.options, head }
     }
 }

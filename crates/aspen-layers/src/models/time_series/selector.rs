@@ -48,12 +48,18 @@ impl Matcher {
 pub struct Selector {
     pub(crate) metric: String,
     pub(crate) matchers: Vec<Matcher>,
+    pub(crate) only: Option<Series>,
 }
 
 impl Selector {
     /// Selects all series of a metric.
     pub fn metric(metric: impl Into<String>) -> Self {
-        Self { metric: metric.into(), matchers: Vec::new() }
+        Self { metric: metric.into(), matchers: Vec::new(), only: None }
+    }
+
+    /// Selects exactly this series.
+    pub fn only(series: &Series) -> Self {
+        Self { only: Some(series.clone()), ..Self::metric(series.metric()) }
     }
 
     /// Selects this series, and any series that has the same metric and tags plus additional tags.
@@ -96,6 +102,7 @@ impl Selector {
     /// Whether a series is selected.
     pub fn matches(&self, series: &Series) -> bool {
         series.metric() == self.metric
+            && self.only.as_ref().is_none_or(|only| only == series)
             && self.matchers.iter().all(|matcher| matcher.matches(series))
     }
 }

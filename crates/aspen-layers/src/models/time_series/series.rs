@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use aspen_core::InvalidRequest;
+use aspen_core::{InvalidRequest, runtime};
 use serde::{Deserialize, Serialize};
 
 /// The maximum length of a metric name, tag name or tag value, in bytes.
@@ -81,6 +81,11 @@ impl Series {
         &self.tags
     }
 
+    /// Converts it into its tags.
+    pub fn into_tags(self) -> BTreeMap<String, String> {
+        self.tags
+    }
+
     /// The value of a tag.
     pub fn tag(&self, name: &str) -> Option<&str> {
         self.tags.get(name).map(String::as_str)
@@ -97,9 +102,34 @@ impl fmt::Display for Series {
     }
 }
 
-/// The number by which the keys of a series are known. Drawn at random and never used again.
+/// The most series in a group.
+pub(crate) const GROUP_SERIES: u64 = 32;
+
+/// The number by which the keys of a series are known. It is never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SeriesId(pub(crate) u64);
+
+/// The first of a group's ids. It is random.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SeriesGroupId(u64);
+
+impl SeriesId {
+    /// Returns the id after a metric's last one. Series that appear together thus share a group.
+    pub(crate) fn after(last: Option<Self>) -> Self {
+        let next = last.map(|last| last.0.wrapping_add(1)).filter(|id| id % GROUP_SERIES != 0);
+        next.map_or_else(|| Self(runtime::random_u64()).group().first(), Self)
+    }
+
+    pub(crate) fn group(self) -> SeriesGroupId {
+        SeriesGroupId(self.0 - self.0 % GROUP_SERIES)
+    }
+}
+
+impl SeriesGroupId {
+    pub(crate) fn first(self) -> SeriesId {
+        SeriesId(self.0)
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -49,12 +49,15 @@ impl Sketch {
         self.positive.merge(&other.positive);
     }
 
-    /// The value at a quantile from 0 to 1; `None` of no values.
-    pub(crate) fn quantile(&self, quantile: f64) -> Option<f64> {
+    /// The smallest value that this percentage of the values does not exceed; `None` of no values.
+    pub(crate) fn percentile(&self, percent: f64) -> Option<f64> {
         let negatives = self.negative.total();
         let below_positive = negatives.saturating_add(self.zeros);
         let count = below_positive.saturating_add(self.positive.total());
-        let rank = (quantile * count.checked_sub(1)? as f64) as u64;
+        // In whole billionths, because 99.9 % of 1,000 is slightly above 999 in floating point.
+        let (billionths, last) = ((percent * 1e9).round() as u128, count.checked_sub(1)?);
+        let below = (billionths * u128::from(count)).div_ceil(100_000_000_000);
+        let rank = (below as u64).saturating_sub(1).min(last);
         if rank < negatives {
             return Some(-BINS.value(self.negative.key_at(negatives - rank - 1)?));
         }
@@ -81,6 +84,9 @@ impl Bins {
     }
 
     fn merge(&mut self, other: &Self) {
+        if other.0.is_empty() {
+            return;
+        }
         let mut merged = Vec::with_capacity(self.0.len() + other.0.len());
         let mut own = self.0.iter().copied().peekable();
         for (key, count) in &other.0 {
@@ -167,7 +173,6 @@ impl StoredSketch {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use sketches_ddsketch::DDSketch;
 
     use super::*;
 
@@ -179,21 +184,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn quantiles_are_the_librarys(
-            values in prop::collection::vec(-1e6..1e6_f64, 1..200), q in 0.01..0.99,
+        fn percentiles_are_as_near_as_promised(
+            mut values in prop::collection::vec(-1e3..1e3_f64, 1..200), permille in 0..=1_000_usize,
         ) {
-            let mut library = DDSketch::new(*BINS);
-            values.iter().for_each(|value| library.add(*value));
-            prop_assert_eq!(sketch(&values).quantile(q), library.quantile(q).unwrap());
-        }
-
-        #[test]
-        fn quantiles_are_as_near_as_promised(
-            mut values in prop::collection::vec(-1e3..1e3_f64, 1..200), q in 0.0..1.0,
-        ) {
-            let found = sketch(&values).quantile(q).unwrap();
+            let found = sketch(&values).percentile(permille as f64 / 10.0).unwrap();
             values.sort_by(f64::total_cmp);
-            let exact = values[(q * (values.len() - 1) as f64) as usize];
+            let up_to = |limit: f64| values.iter().filter(|value| **value <= limit).count();
+            let exact = values.iter().find(|it| 1_000 * up_to(**it) >= permille * values.len());
+            let exact = exact.unwrap();
             prop_assert!((found - exact).abs() <= exact.abs() * SKETCH_ACCURACY * 1.000_001);
         }
 
@@ -217,7 +215,7 @@ mod tests {
             let stored = StoredSketch { negative: bins.clone(), zeros: u64::MAX, positive: bins };
             if let Some(mut sketch) = stored.restore() {
                 sketch.merge(&sketch.clone());
-                prop_assert!(sketch.quantile(0.5).is_some());
+                prop_assert!(sketch.percentile(50.0).is_some());
             }
         }
     }
@@ -231,7 +229,7 @@ mod tests {
             .collect();
         let sketch = sketch(&many);
         assert_eq!(sketch.positive.0.len(), SKETCH_BINS_MAX);
-        let (found, exact) = (sketch.quantile(1.0).unwrap(), 1e149 * 10.5);
+        let (found, exact) = (sketch.percentile(100.0).unwrap(), 1e149 * 10.5);
         assert!((found - exact).abs() <= exact * SKETCH_ACCURACY, "{found}");
     }
 }

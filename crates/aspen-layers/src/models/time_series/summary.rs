@@ -18,7 +18,7 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    pub(crate) fn of(point: Point) -> Self {
+    fn of(point: Point) -> Self {
         let Point { at_ns, value } = point;
         let end = (at_ns, value);
         Self { count: 1, sum: value, min: value, max: value, first: end, last: end, increase: 0.0 }
@@ -34,21 +34,17 @@ impl Summary {
         self.last = later.last;
     }
 
-    /// The increase a second between the first point and the last; `None` of one point.
-    pub(crate) fn rate(&self) -> Option<f64> {
-        let seconds = self.last.0.abs_diff(self.first.0) as f64 / 1e9;
-        (seconds > 0.0).then(|| self.increase / seconds)
+    /// Returns the summary of points in order.
+    pub(crate) fn of_all(points: &[Point]) -> Option<Self> {
+        let mut summary = Self::of(*points.first()?);
+        points[1..].iter().for_each(|point| summary.append(&Self::of(*point)));
+        Some(summary)
     }
 }
 
 /// By how much a counter increases; one that decreases was reset and counts from zero.
-fn increase(before: f64, after: f64) -> f64 {
+pub(crate) fn increase(before: f64, after: f64) -> f64 {
     if after < before { after } else { after - before }
-}
-
-/// Adds a point that is later than all before.
-pub(crate) fn push(summary: &mut Option<Summary>, point: Point) {
-    append(summary, &Summary::of(point));
 }
 
 /// Adds the summary of points that are later than all before.
@@ -64,9 +60,8 @@ mod tests {
     use super::*;
 
     fn of(points: &[(i64, f64)]) -> Option<Summary> {
-        let mut summary = None;
-        points.iter().for_each(|(at, value)| push(&mut summary, Point::new(*at, *value)));
-        summary
+        let points: Vec<_> = points.iter().map(|(at, value)| Point::new(*at, *value)).collect();
+        Summary::of_all(&points)
     }
 
     #[test]
@@ -86,7 +81,5 @@ mod tests {
         let second = 1_000_000_000;
         let counter = of(&[(0, 10.0), (second, 30.0), (2 * second, 5.0), (4 * second, 9.0)]);
         assert_eq!(counter.map(|counter| counter.increase), Some(20.0 + 5.0 + 4.0));
-        assert_eq!(counter.and_then(|counter| counter.rate()), Some(29.0 / 4.0));
-        assert_eq!(of(&[(0, 10.0)]).and_then(|counter| counter.rate()), None);
     }
 }

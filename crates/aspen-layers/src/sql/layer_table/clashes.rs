@@ -62,10 +62,16 @@ impl LayerTable {
         let (id, whole) = self.rows.built_in_names();
         let of_field = fields.iter().enumerate().find_map(|(position, field)| {
             let (field, (column, source)) = (field.as_ref()?.get()?, &self.columns[position]);
-            let problem = match source {
-                ColumnSource::Field => format!("SQL ignores case, and `{table}` has the fields `{column}` and `{field}`"),
-                _ if self.is_reserved(position) => format!("the built-in column `{column}` of `{table}` hides the field `{field}`"),
-                _ => format!("`{column}` is the {id} of `{table}`, which `_{id}` always is, and also a field of some rows"),
+            let is_built_in = self.is_reserved(position) || *source == ColumnSource::Whole;
+            let problem = if *source == ColumnSource::Field {
+                format!("SQL ignores case, and `{table}` has the fields `{column}` and `{field}`")
+            } else if is_built_in {
+                format!("the built-in column `{column}` of `{table}` hides the field `{field}`")
+            } else {
+                format!(
+                    "`{column}` is the {id} of `{table}`, which `_{id}` always is, and also a \
+                     field of some rows"
+                )
             };
             Some(format!("{problem}; write _{whole} ->> '{field}' to read exactly that field"))
         });

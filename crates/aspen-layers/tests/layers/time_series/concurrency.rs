@@ -19,7 +19,7 @@ fn writers_at_once_and_lost_answers_leave_every_point_once() {
             let layer = TimeSeriesLayer::new(&database);
             let metrics = layer.create("m", small()).await.unwrap();
             let writers = (0..4).map(|writer| {
-                // Writers of one layer share transactions, and those of different layers conflict.
+                // Writers of one layer share what they know of the series.
                 let layer =
                     if writer < 2 { layer.clone() } else { TimeSeriesLayer::new(&database) };
                 async move {
@@ -27,6 +27,7 @@ fn writers_at_once_and_lost_answers_leave_every_point_once() {
                     for round in 0..4 {
                         let times = (0..30).map(|n| (n * 7 + writer * 11 + round * 50, 1.0));
                         ingest(&metrics, &series("a"), &points(times)).await;
+                        metrics.fold_all().await.unwrap();
                     }
                 }
             });

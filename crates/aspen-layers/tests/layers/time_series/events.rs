@@ -1,4 +1,4 @@
-//! Points that arrive one at a time: appended, grouped, and in the caller's transaction.
+//! Points that arrive one at a time: appended, and in the caller's transaction.
 
 use std::sync::Arc;
 
@@ -26,26 +26,24 @@ async fn times(metrics: &TimeSeries) -> Vec<i64> {
 }
 
 #[tokio::test]
-async fn concurrent_events_share_a_commit_and_replace_nothing() {
-    let (store, layer) = layer();
-    let metrics = layer.create("m", small()).await.unwrap();
+async fn concurrent_events_replace_nothing() {
+    let metrics = layer().1.create("m", small()).await.unwrap();
     ingest(&metrics, &series("a"), &points([(7, 2.0)])).await;
-    let before = store.revision().get();
     let write = |metrics: TimeSeries| runtime::spawn(async move { metrics.ingest(event(0)).await });
     for ingested in join_all((0..200).map(|_| write(metrics.clone()))).await {
         assert_eq!(ingested.unwrap().unwrap().points, 1);
     }
-    assert!(store.revision().get() - before < 10);
+    assert_eq!(times(&metrics).await, Vec::from_iter(0..201));
+    metrics.fold_all().await.unwrap();
     assert_eq!(times(&metrics).await, Vec::from_iter(0..201));
 }
 
 #[tokio::test]
-async fn each_write_of_a_group_gets_its_own_outcome() {
+async fn only_points_of_a_deleted_time_are_left_out() {
     let metrics = layer().1.create("m", small()).await.unwrap();
     metrics.ingest(event(0)).await.unwrap();
     metrics.set_retention(Some(1_000)).await.unwrap();
     metrics.expire(5_000).await.unwrap();
-    // The last two are too far from the others for one transaction.
     let writes = [0, 5_000, 1 << 50, -(1 << 50)].map(|at_ns| metrics.ingest(event(at_ns)));
     let too_old = join_all(writes).await.into_iter().map(|ingested| ingested.unwrap().too_old);
     assert_eq!(too_old.collect::<Vec<_>>(), [1, 0, 0, 1]);
@@ -66,7 +64,8 @@ async fn an_event_is_not_repeated_after_an_unknown_outcome() {
 #[tokio::test]
 async fn points_commit_with_their_transaction() {
     for database in [database_over(Arc::<Yielding>::default()), sharded().1] {
-        let metrics = TimeSeriesLayer::new(&database).create("m", small()).await.unwrap();
+        let metrics =
+            TimeSeriesLayer::new(&database).with_clock(|| 0).create("m", small()).await.unwrap();
         for commits in [false, true] {
             let tx = database.begin();
             for ingested in join_all((0..3).map(|_| metrics.ingest_in(&tx, event(5)))).await {

@@ -23,14 +23,14 @@ fn collections_are_created_once_listed_and_removed() {
         assert_eq!(layer.list().await.unwrap(), ["a"]);
         assert_eq!(layer.open("b").await.unwrap_err().kind(), ErrorKind::Conflict);
         assert_eq!(layer.remove("b").await.unwrap_err().kind(), ErrorKind::Conflict);
-        // The other collection stays, and the marks that this one and its series are removed.
-        assert_eq!(stored(&store).await.len(), 3);
+        // The other collection's entry and header stay.
+        assert_eq!(stored(&store).await.len(), 2);
         // An open handle cannot write to it any more.
         let mut batch = aspen_layers::time_series::PointBatch::new();
         batch.extend(&series("x"), &points([(0, 1.0)])).unwrap();
         let error = first.ingest(batch).await.unwrap_err();
         assert_eq!(error, TimeSeriesError::Missing { name: "b".to_owned() });
-        assert_eq!(stored(&store).await.len(), 3);
+        assert_eq!(stored(&store).await.len(), 2);
 
         let second = layer.create("b", small()).await.unwrap();
         assert_eq!(second.all_series().await.unwrap(), []);
@@ -74,29 +74,23 @@ fn old_points_are_deleted_by_bucket_and_roll_ups_later() {
         assert_eq!(metrics.expire(1_500).await.unwrap(), Expired::default());
         let expired = metrics.expire(9_999).await.unwrap();
         assert_eq!((expired.series, expired.keys), (1, 7));
-        let count = async || {
-            let query = Query::new(Selector::metric("cpu"), 0, 10_000);
-            let query = query.aggregates([Aggregate::Count]);
-            let rolled = metrics.query(&query).await.unwrap()[0].windows.clone();
-            let points = metrics.query(&query.from_points()).await.unwrap()[0].windows.clone();
-            let value = |windows: Vec<aspen_layers::time_series::Window>| {
-                windows.first().and_then(|window| window.values[0]).unwrap_or_default()
-            };
-            (value(rolled), value(points))
-        };
-        assert_eq!(count().await, (10_000.0, 3_000.0));
+        let query = Query::new(Selector::metric("cpu"), 0, 10_000).aggregates([Aggregate::Count]);
+        let count = async || metrics.query(&query).await.map(|it| it[0].windows[0].values[0]);
+        assert_eq!(count().await, Ok(Some(10_000.0)));
+        let short = metrics.query(&query.clone().from_points()).await.unwrap_err();
+        assert!(short.to_string().contains("would be incomplete"), "{short}");
         // A point that is too late would replace a roll-up of a hundred points by one of one.
         let mut batch = aspen_layers::time_series::PointBatch::new();
         batch.extend(&host, &points([(6_999, 5.0), (7_000, 5.0)])).unwrap();
         let ingested = metrics.ingest(batch).await.unwrap();
         assert_eq!((ingested.points, ingested.too_old), (1, 1));
-        assert_eq!(count().await, (10_000.0, 3_000.0));
+        assert_eq!(count().await, Ok(Some(10_000.0)));
 
         metrics.expire(30_000).await.unwrap();
-        assert_eq!(count().await, (0.0, 0.0));
-        let left = stored(&store).await;
-        let chunks = left.iter().filter(|(key, _)| key.as_bytes().contains(&b'r'));
-        assert!(left.len() < 10, "{left:?} {}", chunks.count());
+        assert_eq!(count().await.unwrap_err().kind(), ErrorKind::Invalid);
+        assert_eq!(metrics.all_series().await.unwrap(), []);
+        // The catalog's entry, the header, and the metric's last id.
+        assert_eq!(stored(&store).await.len(), 3);
     });
 }
 

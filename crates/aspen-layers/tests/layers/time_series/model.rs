@@ -1,16 +1,32 @@
-//! Random operations, compared with a simple model.
+//! Random operations, compared with plain computations from the points.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use aspen_layers::time_series::{
-    Aggregate, Group, PointBatch, Query, RollupOptions, Selector, Series, TimeSeries,
-    TimeSeriesOptions,
+    Aggregate, Point, PointBatch, Query, RollupOptions, Selector, Series, TimeSeries,
+    TimeSeriesLayer, TimeSeriesOptions,
 };
 use proptest::prelude::*;
 
-use super::support::{block_on, layer, points, series, small};
+use super::support::{block_on, series};
+use crate::stores::databases;
 
-const ALL: [Aggregate; 9] = [
+/// The unit of all times here, in nanoseconds.
+const TICK: i64 = 100_000_000;
+
+/// Aggregates reach a minute beyond the retention.
+const GRACE: i64 = 600 * TICK;
+
+/// Times over some buckets, also before the epoch.
+const TIMES: Range<i64> = -1_500..9_000;
+
+const KEPT: [i64; 3] = [500, 900, 4_500];
+const WIDTHS: [i64; 2] = [10, 100];
+
+const ALL: [Aggregate; 10] = [
     Aggregate::Count,
     Aggregate::Sum,
     Aggregate::Average,
@@ -18,246 +34,259 @@ const ALL: [Aggregate; 9] = [
     Aggregate::Max,
     Aggregate::First,
     Aggregate::Last,
+    Aggregate::Percentile(90.0),
+    Aggregate::Increase,
     Aggregate::Rate,
-    Aggregate::Percentile(50.0),
 ];
 
-/// A step of a random test.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Points of two series.
-    Ingest(Vec<(bool, i64, i32)>),
-    /// A long run of points at equal distances, which fills blocks.
+    /// Points of two series, each exact or appended.
+    Ingest(Vec<(bool, i64, i32, bool)>),
+    /// A long run of points at equal distances, which fills blocks and roll-ups.
     Run {
         from: i64,
         step: i64,
         count: i64,
-        value: i32,
     },
     Query {
         from: i64,
         to: i64,
         window: Option<i64>,
     },
-    Expire {
+    Fold,
+    Drop,
+    /// Moves the clock, in either direction, and perhaps expires.
+    Clock {
         now: i64,
+        expires: bool,
     },
 }
 
-/// Times over some buckets, also before the epoch.
-const TIMES: std::ops::Range<i64> = -1_500..4_000;
-
 fn step() -> impl Strategy<Value = Step> {
-    let point = (any::<bool>(), TIMES, -50..50);
-    let run = (TIMES, prop::sample::select(vec![1_i64, 2, 7]), 1..1_300_i64, -50..50);
+    let time = prop_oneof![TIMES, (-3..18_i64).prop_map(|it| it * 500)];
+    let point = (any::<bool>(), time, -50..50, prop::bool::weighted(0.2));
+    let run = (TIMES, prop::sample::select(vec![1_i64, 2, 7, 30]), 1..1_300_i64);
     let window = prop::sample::select(vec![None, Some(10), Some(15), Some(100), Some(700)]);
+    let bound = || prop_oneof![TIMES, (-15..90_i64).prop_map(|it| it * 100)];
     prop_oneof![
-        4 => prop::collection::vec(point, 0..40).prop_map(Step::Ingest),
-        1 => run.prop_map(|(from, step, count, value)| Step::Run { from, step, count, value }),
-        4 => (TIMES, TIMES, window).prop_map(|(from, to, window)| Step::Query { from, to, window }),
-        1 => (TIMES.start..TIMES.end + 3_000).prop_map(|now| Step::Expire { now }),
+        8 => prop::collection::vec(point, 0..20).prop_map(Step::Ingest),
+        4 => run.prop_map(|(from, step, count)| Step::Run { from, step, count }),
+        10 => (bound(), bound(), window).prop_map(|(a, b, window)| Step::Query { from: a.min(b), to: a.max(b), window }),
+        3 => Just(Step::Fold),
+        1 => Just(Step::Drop),
+        3 => (TIMES.start..TIMES.end + 3_000, any::<bool>()).prop_map(|(now, expires)| Step::Clock { now, expires }),
     ]
 }
 
-/// The expected contents of a collection.
-#[derive(Default)]
+type Points = BTreeMap<i64, f64>;
+
 struct Model {
-    /// All points that were ever ingested.
-    points: BTreeMap<Series, BTreeMap<i64, f64>>,
-    /// The floors of points, and of both roll-ups, and from when on each series has them.
-    floors: BTreeMap<Series, [i64; 3]>,
-}
-
-const KEPT: [i64; 3] = [500, 900, 2_500];
-
-fn options() -> TimeSeriesOptions {
-    let rollup = |width_ns, kept| RollupOptions { width_ns, retention_ns: Some(kept) };
-    TimeSeriesOptions {
-        retention_ns: Some(KEPT[0]),
-        rollups: vec![rollup(10, KEPT[1]), rollup(100, KEPT[2])],
-        ..small()
-    }
+    metrics: TimeSeries,
+    clock: Arc<AtomicI64>,
+    /// Every point that was accepted, expired or not.
+    points: BTreeMap<Series, Points>,
+    /// The latest time that the clock has shown, if there is a retention.
+    latest_now: Option<i64>,
 }
 
 impl Model {
-    fn ingest(&mut self, series: &Series, at: i64, value: f64) {
-        let floor = self.floors.entry(series.clone()).or_insert([i64::MIN; 3])[0];
-        let points = self.points.entry(series.clone()).or_default();
-        if at >= floor {
-            points.insert(at, value);
-        }
+    /// The time from which a level must still be complete, whatever has been deleted.
+    fn kept_from(&self, level: usize) -> i64 {
+        self.latest_now.map_or(i64::MIN, |now| now - KEPT[level] * TICK)
     }
 
-    fn expire(&mut self, now: i64) {
-        for floors in self.floors.values_mut() {
-            for (floor, kept) in floors.iter_mut().zip(KEPT) {
-                *floor = (*floor).max((now - kept).div_euclid(1_000) * 1_000);
-            }
+    /// Leaves out points that may have expired. Whether those are accepted depends on the upkeep.
+    async fn ingest(&mut self, points: impl Iterator<Item = (Series, i64, f64, bool)>) {
+        let mut points: Vec<_> = points.filter(|it| it.1 * TICK >= self.kept_from(0)).collect();
+        points.sort_by_key(|(_, _, _, is_appended)| *is_appended);
+        let mut batch = PointBatch::new();
+        for (series, at, value, is_appended) in points {
+            let add = if is_appended { PointBatch::append } else { PointBatch::push };
+            add(&mut batch, &series, Point::new(at * TICK, value)).unwrap();
+            let own = self.points.entry(series).or_default();
+            let free = (at * TICK..).find(|at| !(is_appended && own.contains_key(at)));
+            own.insert(free.unwrap(), value);
         }
+        assert_eq!(self.metrics.ingest(batch).await.unwrap().too_old, 0);
     }
 
-    /// The windows of a query, of each series or of all together, by brute force.
-    fn windows(&self, query: (i64, i64, Option<i64>)) -> BTreeMap<Series, Windows> {
-        let of = |(series, points): (&Series, &BTreeMap<i64, f64>)| {
-            let readable = readable(query, self.floors[series]);
-            let points = points.iter().filter(|(at, _)| readable.iter().any(|r| r.contains(at)));
-            let mut windows = Windows::new();
-            for (at, value) in points {
-                let start = query.2.map_or(query.0, |window| at.div_euclid(window) * window);
-                windows.entry(start.max(query.0)).or_default().push((*at, *value));
+    async fn check_query(&self, times: Range<i64>, window: Option<i64>) {
+        let query = Query::new(Selector::metric("cpu"), times.start, times.end);
+        let query = query.aggregates(ALL).by_series();
+        let query = window.into_iter().fold(query, Query::windows);
+        let groups = match self.metrics.query(&query).await {
+            Ok(groups) => groups,
+            Err(error) => {
+                assert!(error.to_string().contains("would be incomplete"), "{error}");
+                let is_whole = |width| {
+                    [times.start, times.end, window.unwrap_or(0)]
+                        .iter()
+                        .all(|it| it % (width * TICK) == 0)
+                };
+                let level =
+                    WIDTHS.iter().rposition(|width| is_whole(*width)).map_or(0, |at| at + 1);
+                return assert!(times.start < self.kept_from(level), "{error}");
             }
-            (series.clone(), windows)
         };
-        self.points.iter().map(of).collect()
-    }
-}
-
-type Windows = BTreeMap<i64, Vec<(i64, f64)>>;
-
-/// The times of a query that can be answered: of points that are kept, and of whole windows of
-/// roll-ups that are kept and divide those of the query.
-fn readable(
-    (from, to, window): (i64, i64, Option<i64>),
-    floors: [i64; 3],
-) -> Vec<std::ops::Range<i64>> {
-    let whole = |width: i64, floor: i64| {
-        let fits = window.is_none_or(|window| window % width == 0);
-        let start = from.max(floor);
-        let start = -((-start).div_euclid(width) * width);
-        (start..to.div_euclid(width) * width, fits)
-    };
-    let rollups = [whole(10, floors[1].max(-9_000)), whole(100, floors[2].max(-9_000))];
-    let rollups = rollups.into_iter().filter(|(_, fits)| *fits).map(|(range, _)| range);
-    rollups.chain(std::iter::once(from.max(floors[0])..to)).collect()
-}
-
-fn rate(points: &[(i64, f64)]) -> Option<f64> {
-    let rise = |pair: &[(i64, f64)]| {
-        let (before, after) = (pair[0].1, pair[1].1);
-        if after < before { after } else { after - before }
-    };
-    let seconds = (points.last()?.0 - points[0].0) as f64 / 1e9;
-    (points.len() > 1).then(|| points.windows(2).map(rise).sum::<f64>() / seconds)
-}
-
-fn close(found: Option<f64>, expected: Option<f64>) -> bool {
-    match (found, expected) {
-        (Some(found), Some(expected)) => (found - expected).abs() <= 1e-9 * (1.0 + expected.abs()),
-        (found, expected) => found == expected,
-    }
-}
-
-fn check_window(points: &[(i64, f64)], values: &[Option<f64>]) {
-    let numbers = || points.iter().map(|(_, value)| *value);
-    let sum: f64 = numbers().sum();
-    let expected = [
-        Some(points.len() as f64),
-        Some(sum),
-        Some(sum / points.len() as f64),
-        numbers().min_by(f64::total_cmp),
-        numbers().max_by(f64::total_cmp),
-        points.first().map(|(_, value)| *value),
-        points.last().map(|(_, value)| *value),
-        rate(points),
-    ];
-    for ((aggregate, found), expected) in ALL.iter().zip(values).zip(expected) {
-        assert!(close(*found, expected), "{aggregate:?}: {found:?} is not {expected:?}");
-    }
-    let mut sorted: Vec<f64> = numbers().collect();
-    sorted.sort_by(f64::total_cmp);
-    let (median, found) = (sorted[(sorted.len() - 1) / 2], values[8].unwrap());
-    assert!((found - median).abs() <= 0.0101 * median.abs(), "{found} is not {median}");
-}
-
-fn check_groups(model: &Model, query: (i64, i64, Option<i64>), groups: &[Group]) {
-    let expected = model.windows(query);
-    assert_eq!(groups.len(), expected.len());
-    for (series, windows) in expected {
-        let tags: Vec<_> = series.tags().clone().into_iter().collect();
-        let group = groups.iter().find(|group| group.tags == tags).unwrap();
-        let starts: Vec<i64> = group.windows.iter().map(|window| window.start_ns).collect();
-        assert_eq!(starts, windows.keys().copied().collect::<Vec<_>>());
-        for (window, points) in group.windows.iter().zip(windows.values()) {
-            check_window(points, &window.values);
+        for (series, points) in &self.points {
+            let tags: Vec<_> = series.tags().clone().into_iter().collect();
+            let found = groups.iter().filter(|group| group.tags == tags).flat_map(|it| &it.windows);
+            let mut found: BTreeMap<_, _> = found.map(|it| (it.start_ns, &it.values)).collect();
+            // The point before the range may have expired completely.
+            let before = points.range(..times.start).next_back();
+            let has_counter = before.is_none_or(|(at, _)| *at >= self.kept_from(2));
+            let mut start = times.start;
+            while start < times.end {
+                let end =
+                    window.map_or(times.end, |it| (start.div_euclid(it) + 1) * it).min(times.end);
+                let values = found.remove(&start).cloned();
+                let empty = || ALL.map(|it| (it == Aggregate::Count).then_some(0.0)).to_vec();
+                check_window(points, start..end, &values.unwrap_or_else(empty), has_counter);
+                start = end;
+            }
+            assert_eq!(found, BTreeMap::new());
         }
     }
-}
 
-async fn check(metrics: &TimeSeries, model: &Model, query: (i64, i64, Option<i64>)) {
-    let (from, to, window) = query;
-    let asked = Query::new(Selector::metric("cpu"), from, to).aggregates(ALL).by_series();
-    let asked = match window {
-        Some(width) => asked.windows(width),
-        None => asked,
-    };
-    check_groups(model, query, &metrics.query(&asked).await.unwrap());
-    let found = metrics.points(&Selector::metric("cpu"), from..to, usize::MAX).await.unwrap();
-    for (series, expected) in &model.points {
-        let from = from.max(model.floors[series][0]);
-        let expected = expected.range(from.min(to)..to).map(|(at, value)| (*at, *value));
-        let of_series = found.iter().find(|(found, _)| found == series);
-        let of_series = of_series.map(|(_, points)| points.clone()).unwrap_or_default();
-        assert_eq!(of_series, points(expected));
+    async fn check_points(&self, times: Range<i64>) {
+        let (cpu, now) = (Selector::metric("cpu"), self.clock.load(Ordering::Relaxed));
+        let expired = self.latest_now.map_or(i64::MIN, |_| now - KEPT[0] * TICK);
+        let found = self.metrics.points(&cpu, times.clone(), usize::MAX).await.unwrap();
+        let (found, latest) =
+            (BTreeMap::from_iter(found), self.metrics.latest(&cpu).await.unwrap());
+        assert!(found.keys().all(|series| self.points.contains_key(series)));
+        for (series, points) in &self.points {
+            let own = found.get(series).cloned().unwrap_or_default();
+            let from = own.first().map_or(i64::MAX, |first| first.at_ns).min(self.kept_from(0));
+            let from = from.max(expired).clamp(times.start, times.end);
+            let expected = points.range(from..times.end).map(|(at, value)| Point::new(*at, *value));
+            assert_eq!(own, expected.collect::<Vec<_>>());
+            let last = points.last_key_value().map(|(at, value)| Point::new(*at, *value));
+            match latest.iter().find(|(of, _)| of == series) {
+                Some((_, point)) => assert!(Some(*point) == last && point.at_ns >= expired),
+                None => assert!(last.unwrap().at_ns < self.kept_from(0)),
+            }
+        }
     }
-}
 
-async fn run_steps(steps: Vec<Step>, options: TimeSeriesOptions) {
-    let (_, layer) = layer();
-    let metrics = layer.create("m", options).await.unwrap();
-    let (mut model, series) = (Model::default(), [series("a"), series("b")]);
-    for step in steps {
+    async fn step(&mut self, step: Step) {
+        let host = |is_second| series(if is_second { "b" } else { "a" });
         match step {
             Step::Ingest(points) => {
                 let points = points.into_iter();
-                let all = points.map(|(of, at, value)| (&series[usize::from(of)], at, value));
-                ingest_into_both(&metrics, &mut model, all).await;
+                self.ingest(points.map(|it| (host(it.0), it.1, it.2.into(), it.3))).await;
             }
-            Step::Run { from, step, count, value } => {
-                let all = (0..count).map(|n| (&series[0], from + n * step, value + n as i32));
-                ingest_into_both(&metrics, &mut model, all).await;
+            Step::Run { from, step, count } => {
+                let point = |n| (host(false), from + n * step, (n % 77) as f64, false);
+                self.ingest((0..count).map(point)).await;
             }
-            Step::Query { from, to, window } => check(&metrics, &model, (from, to, window)).await,
-            Step::Expire { now } => {
-                metrics.expire(now).await.unwrap();
-                if metrics.options().retention_ns.is_some() {
-                    model.expire(now);
+            Step::Query { from, to, window } => {
+                self.check_query(from * TICK..to * TICK, window.map(|it| it * TICK)).await;
+                self.check_points(from * TICK..to * TICK).await;
+            }
+            Step::Fold => self.metrics.fold_all().await.unwrap(),
+            Step::Drop => {
+                self.metrics.drop_series(&Selector::only(&host(true))).await.unwrap();
+                self.points.remove(&host(true));
+            }
+            Step::Clock { now, expires } => {
+                self.clock.store(now * TICK, Ordering::Relaxed);
+                self.latest_now = self.latest_now.map(|latest| latest.max(now * TICK));
+                if expires {
+                    self.metrics.expire(now * TICK - GRACE).await.unwrap();
                 }
             }
         }
     }
-    for window in [None, Some(10), Some(100), Some(700)] {
-        check(&metrics, &model, (-2_000, 30_000, window)).await;
+}
+
+/// Returns the increase in a window, and the seconds in which it is known, by their definitions.
+fn counter(points: &Points, window: &Range<i64>) -> Option<(f64, f64)> {
+    let first = points.range(..window.start).next_back().map_or(window.start, |(at, _)| *at);
+    let pairs = points.range(first..).zip(points.range(first..).skip(1));
+    let parts =
+        pairs.take_while(|((from, _), _)| **from < window.end).map(|((from, low), (to, high))| {
+            let inside = (*to.min(&window.end) - *from.max(&window.start)) as f64;
+            (
+                if high < low { *high } else { high - low } * inside / (to - from) as f64,
+                inside / 1e9,
+            )
+        });
+    parts.reduce(|sum, part| (sum.0 + part.0, sum.1 + part.1)).filter(|(_, seconds)| *seconds > 0.0)
+}
+
+fn check_window(points: &Points, window: Range<i64>, found: &[Option<f64>], has_counter: bool) {
+    let mut values: Vec<f64> = points.range(window.clone()).map(|(_, value)| *value).collect();
+    let (first, last, sum) = (
+        values.first().copied(),
+        values.last().copied(),
+        values.iter().copied().reduce(|a, b| a + b),
+    );
+    values.sort_by(f64::total_cmp);
+    let p90 =
+        (1..=values.len()).find(|up_to| 10 * up_to >= 9 * values.len()).map(|it| values[it - 1]);
+    let counter = counter(points, &window);
+    let expected = [
+        Some(values.len() as f64),
+        sum,
+        sum.map(|sum| sum / values.len() as f64),
+        values.first().copied(),
+        values.last().copied(),
+        first,
+        last,
+        p90,
+        counter.map(|(increase, _)| increase),
+        counter.map(|(increase, seconds)| increase / seconds),
+    ];
+    let compared = ALL.iter().zip(found).zip(expected).take(if has_counter { 10 } else { 8 });
+    for ((aggregate, found), expected) in compared {
+        let error = if matches!(aggregate, Aggregate::Percentile(_)) { 0.0101 } else { 1e-9 };
+        let is_near = |(found, expected): (f64, f64)| {
+            (found - expected).abs() <= error * expected.abs() + 1e-6
+        };
+        let is_right = found.zip(expected).map_or(*found == expected, is_near);
+        assert!(is_right, "{aggregate:?} of {window:?}: {found:?} is not {expected:?}");
     }
 }
 
-async fn ingest_into_both<'a>(
-    metrics: &TimeSeries,
-    model: &mut Model,
-    points: impl Iterator<Item = (&'a Series, i64, i32)>,
-) {
-    let mut batch = PointBatch::new();
-    for (series, at, value) in points {
-        let value = f64::from(value);
-        batch.push(series, aspen_layers::time_series::Point::new(at, value)).unwrap();
-        model.ingest(series, at, value);
+async fn run_steps(steps: Vec<Step>, has_retention: bool, is_sharded: bool) {
+    let kept = |level: usize| has_retention.then_some(KEPT[level] * TICK);
+    let rollup =
+        |at: usize| RollupOptions { width_ns: WIDTHS[at] * TICK, retention_ns: kept(at + 1) };
+    let options = TimeSeriesOptions {
+        bucket_ns: 1_000 * TICK,
+        retention_ns: kept(0),
+        rollups: vec![rollup(0), rollup(1)],
+        percentiles: true,
+    };
+    let clock = Arc::new(AtomicI64::new(TIMES.start * TICK));
+    let (database, read) = (&databases()[usize::from(is_sharded)], clock.clone());
+    let layer = TimeSeriesLayer::new(database).with_clock(move || read.load(Ordering::Relaxed));
+    let metrics = layer.create("m", options).await.unwrap();
+    let latest_now = has_retention.then_some(TIMES.start * TICK);
+    let mut model = Model { metrics, clock, points: BTreeMap::new(), latest_now };
+    for step in steps {
+        model.step(step).await;
     }
-    metrics.ingest(batch).await.unwrap();
+    let kept_from = (model.kept_from(2) / TICK).max(-2_000).div_euclid(100) * 100 + 100;
+    for (from, window) in [(-2_000, None), (kept_from, Some(100)), (kept_from, Some(700))] {
+        model.step(Step::Query { from, to: 50_000, window }).await;
+    }
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Whatever order points come in and however often, every query over windows, from roll-ups
-    /// and from points, returns what brute force finds.
+    /// Whatever order points come in, however often, and whether they are folded or have expired, a
+    /// query is right. It fails only if the retention may have cut its range.
     #[test]
-    fn queries_agree_with_brute_force(steps in prop::collection::vec(step(), 1..25)) {
-        block_on(run_steps(steps, small()));
-    }
-
-    /// The same while old points and roll-ups are deleted, which late points must not harm.
-    #[test]
-    fn queries_agree_while_old_points_are_deleted(steps in prop::collection::vec(step(), 1..25)) {
-        block_on(run_steps(steps, options()));
+    fn queries_agree_with_the_definitions(
+        steps in prop::collection::vec(step(), 1..30),
+        has_retention in prop::bool::weighted(0.7),
+        is_sharded in any::<bool>(),
+    ) {
+        block_on(run_steps(steps, has_retention, is_sharded));
     }
 }
 

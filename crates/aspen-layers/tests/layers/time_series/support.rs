@@ -20,9 +20,10 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     builder.enable_time().start_paused(true).build().unwrap().block_on(future)
 }
 
+/// The layer's clock stands at 1970, so that only `expire` removes points.
 pub(crate) fn layer() -> (Arc<MemoryStore>, TimeSeriesLayer) {
     let (store, database) = store();
-    (store, TimeSeriesLayer::new(&database))
+    (store, TimeSeriesLayer::new(&database).with_clock(|| 0))
 }
 
 /// Small buckets and windows, so that few points span many of them.
@@ -46,7 +47,12 @@ pub(crate) fn points(of: impl IntoIterator<Item = (i64, f64)>) -> Vec<Point> {
 pub(crate) async fn ingest(metrics: &TimeSeries, of: &Series, points: &[Point]) -> u64 {
     let mut batch = PointBatch::new();
     batch.extend(of, points).unwrap();
-    metrics.ingest(batch).await.unwrap().points
+    loop {
+        match metrics.ingest(batch.clone()).await {
+            Err(error) if error.may_have_committed() => {}
+            ingested => return ingested.unwrap().points,
+        }
+    }
 }
 
 /// A store whose writes sometimes fail, before or after they are applied, and whose reads yield.

@@ -27,7 +27,7 @@ fn rates_of_several_series_add_up() {
         let query = query.aggregates([Aggregate::Rate]);
         let groups = metrics.query(&query).await.unwrap();
         let rates: Vec<f64> = groups[0].windows.iter().map(|it| it.values[0].unwrap()).collect();
-        // At the reset the counter goes from 89 to 0 instead of 90.
+        // At the reset the counter goes from 89 to 0 instead of 90. The last second has no end.
         assert_eq!(rates, [11.0, 10.0 + 58.0 / 59.0]);
     });
 }

@@ -348,9 +348,31 @@ class Database:
         """Drop a collection, and return whether it existed. If interrupted, call it again."""
         return await wait(self._handle.drop_collection(name))
 
-    async def time_series(self, name: str) -> TimeSeries:
-        """Open a collection of time series, creating it if needed."""
-        return TimeSeries(await wait(_native.TimeSeries.open(self._handle, name)))
+    async def time_series(
+        self,
+        name: str,
+        *,
+        retention: Duration | None = None,
+        rollups: Mapping[Duration, Duration | None] | None = None,
+        percentiles: bool = True,
+    ) -> TimeSeries:
+        """Open a collection of time series, creating it if needed.
+
+        `rollups` maps each width to how long it is kept, with None for no limit. If you pass any
+        option, an existing collection must have the same ones.
+        """
+        has_options = retention is not None or rollups is not None or not percentiles
+        options = retention, None if rollups is None else list(rollups.items()), percentiles
+        call = _native.TimeSeries.open(self._handle, name, options if has_options else None)
+        return TimeSeries(await wait(call))
+
+    async def time_series_names(self) -> list[str]:
+        """Return the names of the collections of time series, in order."""
+        return await wait(_native.TimeSeries.names(self._handle))
+
+    async def drop_time_series(self, name: str) -> bool:
+        """Drop a collection of time series, and return whether it existed."""
+        return await wait(_native.TimeSeries.remove(self._handle, name))
 
     async def sql(self, query: str, params: Params = ()) -> Rows:
         """Run a read-only SQLite query over the view `kv`, the tables and the collections.

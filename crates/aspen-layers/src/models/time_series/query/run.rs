@@ -2,29 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::InvalidRequest;
 use aspen_core::runtime::boxed;
-use aspen_core::{InvalidRequest, KeyValue};
-use aspen_txn::{RangeQuery, Snapshot};
+use aspen_txn::Snapshot;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
-use super::calendar::window_start;
-use super::plan::{TimeSegment, plan};
-use super::{Group, Grouping, QUERY_WINDOWS_MAX, Query, Window};
+use super::plan::UsableRollup;
+use super::series::{SeriesReader, cut_before};
+use super::{Group, Grouping, Query, Window, fill, too_many_windows};
 use crate::time_series::aggregate::{GroupWindow, SeriesWindow};
-use crate::time_series::blocks::for_each_block;
-use crate::time_series::keys::{ChunkKind, SeriesKeys, time_in};
-use crate::time_series::point::floor;
-use crate::time_series::rollup::{RollupValue, chunk_of, corrupt, decode_chunk};
-use crate::time_series::selection::Selection;
-use crate::time_series::series::SeriesId;
-use crate::time_series::sketch::Sketch;
-use crate::time_series::summary::{self, Summary};
-use crate::time_series::{Series, TimeSeries, TimeSeriesError};
+use crate::time_series::blocks::overlap;
+use crate::time_series::head::{Floors, NO_FLOOR};
+use crate::time_series::header::GRACE_NS;
+use crate::time_series::selection::{JournalRead, SelectedSeries, SelectionScope};
+use crate::time_series::{Point, Series, TimeSeries, TimeSeriesError};
 
 /// How many series are read at once.
-const SERIES_IN_FLIGHT: usize = 16;
-
-type SeriesWindows = BTreeMap<i64, SeriesWindow>;
+const SERIES_IN_FLIGHT: usize = 32;
 
 type GroupWindows = BTreeMap<i64, GroupWindow>;
 
@@ -32,157 +26,100 @@ type Tags = Vec<(String, String)>;
 
 impl TimeSeries {
     /// Runs a query. Returns one group per combination of values of the grouping tags, in sorted
-    /// order, or no groups if no series match.
+    /// order. Only series that have points in the time range count.
+    ///
+    /// A range that starts at minus [`crate::time_series::TIMESTAMP_NS_MAX`] starts with the first
+    /// window that the retention has left whole.
     ///
     /// All series are read from one snapshot, which includes all earlier batches. The query must
-    /// finish while that history is retained. A plain `ShardedStore` has no cross-shard snapshots,
-    /// so there each series is read at its own revision.
+    /// finish while that history is retained.
     ///
     /// # Errors
-    /// If the result exceeds [`QUERY_WINDOWS_MAX`] or [`crate::time_series::SELECTED_SERIES_MAX`];
-    /// otherwise transaction errors.
+    /// If the retention has removed points that the answer depends on, or the result exceeds
+    /// [`super::QUERY_WINDOWS_MAX`] or [`crate::time_series::SELECTED_SERIES_MAX`]; otherwise
+    /// transaction errors.
+    #[boxed]
     pub async fn query(&self, query: &Query) -> Result<Vec<Group>, TimeSeriesError> {
         query.validate()?;
-        let Selection { series, snapshot } = self.registry.select_to_read(&query.selector).await?;
-        let snapshot = snapshot.as_ref();
-        let read = stream::iter(series)
-            .map(async |(series, id)| Ok((series, self.windows_of(snapshot, id, query).await?)))
-            .buffered(SERIES_IN_FLIGHT);
-        let groups = read
-            .try_fold(GroupBuilder::default(), async |mut groups, (series, windows)| {
-                groups.add(query, &series, windows)?;
-                Ok::<_, TimeSeriesError>(groups)
-            })
-            .await?;
-        Ok(groups.finish(query))
+        let (selector, since_ns) = (&query.selector, query.from_ns);
+        let journal = JournalRead::From(if query.needs_counter() { NO_FLOOR } else { since_ns });
+        let mut selection =
+            self.select_to_read(&SelectionScope::new(selector, since_ns, journal)).await?;
+        let floors = selection.header.floors(self.layer.now_ns() - GRACE_NS, 1);
+        let (rollups, series) =
+            (self.usable_rollups(query, &selection.series), &mut selection.series);
+        let (snapshot, vanished_ns) = (&selection.snapshot, selection.header.vanished_ns);
+        let replays: Vec<_> = series.iter().map(|it| self.pending_of(snapshot, it)).collect();
+        let pending: Vec<_> =
+            stream::iter(replays).buffered(SERIES_IN_FLIGHT).try_collect().await?;
+        let mut query = query.clone();
+        loop {
+            let cuts = series.iter().zip(&pending);
+            let cuts = cuts.filter_map(|(it, pending)| {
+                cut_before(&query, &it.head, pending, &rollups, &floors)
+            });
+            let vanished = vanished_ns.filter(|last| *last >= query.from_ns).map(|last| last + 1);
+            let Some(cut_ns) = cuts.chain(vanished).max() else { break };
+            if since_ns != NO_FLOOR || cut_ns >= query.to_ns {
+                return Err(cut_off(cut_ns, &floors).into());
+            }
+            query.from_ns = query.whole_window_from(cut_ns);
+        }
+        let (query, rollups) = (&query, &rollups);
+        let reads = std::mem::take(series).into_iter().zip(pending);
+        let read = stream::iter(reads).map(async |(selected, pending)| {
+            let keys = self.registry.keys.series(selected.id);
+            let stored = self.stored(snapshot, &keys, &selected.head);
+            let windows = Box::pin(SeriesReader { query, stored, pending, rollups }.read()).await?;
+            Ok::<_, TimeSeriesError>((selected.series, windows))
+        });
+        let (mut read, mut groups) = (read.buffered(SERIES_IN_FLIGHT), GroupBuilder::default());
+        while let Some((series, windows)) = read.try_next().await? {
+            groups.add(query, &series, windows)?;
+        }
+        Ok(groups.finish(query)?)
+    }
+
+    fn usable_rollups(&self, query: &Query, series: &[SelectedSeries]) -> Vec<UsableRollup> {
+        let spans = series.iter().map(|it| it.head.span()).filter(|span| !span.is_empty());
+        let pending = series.iter().flat_map(|it| &it.pending).map(|it| it.point.at_ns);
+        let spans = spans.chain(pending.map(|at_ns| at_ns..at_ns + 1));
+        let span = spans.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)).unwrap_or(0..0);
+        let times = overlap(&span, &query.times());
+        let is_usable = |rollup: &UsableRollup| {
+            query.rollups
+                && (self.options.percentiles || !query.needs_sketch())
+                && query.windows.fit(rollup.width, &times)
+        };
+        let levels = (1..).zip(&self.options.rollups);
+        levels
+            .map(|(level, it)| UsableRollup { level, width: it.width_ns })
+            .filter(is_usable)
+            .collect()
     }
 
     #[boxed]
-    async fn windows_of(
+    async fn pending_of(
         &self,
-        snapshot: Option<&Snapshot>,
-        id: SeriesId,
-        query: &Query,
-    ) -> Result<SeriesWindows, TimeSeriesError> {
-        let keys = self.registry.series_keys(id);
-        let (snapshot, state) = self.registry.begin_read(snapshot, &keys).await?;
-        let mut reader = SeriesReader { snapshot, keys: &keys, query, windows: BTreeMap::new() };
-        let segments = plan(query, &self.options, &state).into_iter();
-        // The points of a dropped series that are not deleted yet do not count.
-        for segment in segments.filter(|_| !state.dropped) {
-            reader.read(segment, self.options.bucket_ns).await?;
-        }
-        Ok(reader.windows)
+        snapshot: &Snapshot,
+        selected: &SelectedSeries,
+    ) -> Result<Vec<Point>, TimeSeriesError> {
+        let keys = self.registry.keys.series(selected.id);
+        self.stored(snapshot, &keys, &selected.head).replay(&selected.pending).await
     }
 }
 
-/// Reads one series into the windows of a query.
-struct SeriesReader<'a> {
-    snapshot: Snapshot,
-    keys: &'a SeriesKeys,
-    query: &'a Query,
-    windows: SeriesWindows,
-}
-
-impl SeriesReader<'_> {
-    async fn read(&mut self, segment: TimeSegment, bucket: i64) -> Result<(), TimeSeriesError> {
-        let TimeSegment { from, to, rollup } = segment;
-        let Some(width) = rollup else { return self.read_points(from, to, bucket).await };
-        let (snapshot, keys) = (self.snapshot.clone(), self.keys);
-        for_each_window(
-            &snapshot,
-            keys,
-            ChunkKind::Summaries,
-            width,
-            from..to,
-            |at, part: Summary| {
-                summary::append(&mut self.window(at)?.summary, &part);
-                Ok(())
-            },
-        )
-        .await?;
-        if !self.query.needs_sketch() {
-            return Ok(());
-        }
-        for_each_window(
-            &snapshot,
-            keys,
-            ChunkKind::Sketches,
-            width,
-            from..to,
-            |at, part: Sketch| {
-                self.window(at)?.sketch.get_or_insert_default().merge(&part);
-                Ok(())
-            },
-        )
-        .await
-    }
-
-    async fn read_points(
-        &mut self,
-        from: i64,
-        to: i64,
-        bucket: i64,
-    ) -> Result<(), TimeSeriesError> {
-        let (snapshot, keys, sketches) =
-            (self.snapshot.clone(), self.keys, self.query.needs_sketch());
-        for_each_block(&snapshot, keys, bucket, from..to, |points| {
-            for point in points {
-                let window = self.window(point.at_ns)?;
-                summary::push(&mut window.summary, point);
-                if sketches {
-                    window.sketch.get_or_insert_default().push(point.value);
-                }
-            }
-            Ok(true)
-        })
-        .await
-    }
-
-    /// The window that a time lies in.
-    fn window(&mut self, at_ns: i64) -> Result<&mut SeriesWindow, TimeSeriesError> {
-        let start = self.query.window_ns.map_or(self.query.from_ns, |width| floor(at_ns, width));
-        let start = self
-            .query
-            .window_months
-            .map_or(start, |months| window_start(start, months).unwrap_or(i64::MIN));
-        let len = self.windows.len() + 1;
-        match self.windows.entry(start.max(self.query.from_ns)) {
-            std::collections::btree_map::Entry::Vacant(_) if len > QUERY_WINDOWS_MAX => {
-                Err(too_many_windows(len).into())
-            }
-            entry => Ok(entry.or_default()),
-        }
-    }
-}
-
-fn too_many_windows(len: usize) -> InvalidRequest {
-    InvalidRequest::limit("QUERY_WINDOWS_MAX", QUERY_WINDOWS_MAX, len)
-}
-
-/// Calls `take` for the windows of a roll-up in order.
-async fn for_each_window<T: RollupValue>(
-    snapshot: &Snapshot,
-    keys: &SeriesKeys,
-    kind: ChunkKind,
-    width: i64,
-    times: std::ops::Range<i64>,
-    mut take: impl FnMut(i64, T) -> Result<(), TimeSeriesError>,
-) -> Result<(), TimeSeriesError> {
-    let range = keys.chunks(kind, width, chunk_of::<T>(times.start, width), times.end)?;
-    let mut next = Some(RangeQuery::new(range));
-    while let Some(query) = next {
-        let page = snapshot.get_range(query).await?;
-        for KeyValue { key, value, .. } in &page.entries {
-            let chunk = time_in(key).ok_or_else(|| corrupt("a roll-up", "truncated key"))?;
-            let mut windows = BTreeMap::new();
-            decode_chunk(value.as_bytes(), chunk, width, &mut windows)?;
-            let wanted = windows.into_iter().filter(|(at, _)| times.contains(at));
-            wanted.into_iter().try_for_each(|(at, window)| take(at, window))?;
-        }
-        next = page.next;
-    }
-    Ok(())
+fn cut_off(cut_ns: i64, floors: &Floors) -> InvalidRequest {
+    let before_ns = cut_ns.max(floors.points());
+    let time = jiff::Timestamp::from_nanosecond(before_ns.into()).unwrap_or_default();
+    let otherwise = match floors.lowest() < floors.points() {
+        true => ", or ask for whole windows of a roll-up that is kept longer, such as whole hours",
+        false => "",
+    };
+    InvalidRequest::new(format!(
+        "the result would be incomplete, because the retention has removed points before \
+         {time:.0}; start the query after that{otherwise}"
+    ))
 }
 
 /// The groups of a query while its series are added, by the values of their tags.
@@ -197,37 +134,36 @@ impl GroupBuilder {
         &mut self,
         query: &Query,
         series: &Series,
-        windows: SeriesWindows,
+        windows: BTreeMap<i64, SeriesWindow>,
     ) -> Result<(), InvalidRequest> {
+        if windows.is_empty() {
+            return Ok(());
+        }
         let (count, group) = self.groups.entry(tags_of(&query.grouping, series)).or_default();
         *count += 1;
         let before = group.len();
-        for (start, window) in windows {
-            let Some(window) = GroupWindow::of(window) else { continue };
-            match group.get_mut(&start) {
-                Some(held) => held.merge(window),
-                None => drop(group.insert(start, window)),
-            }
-        }
+        windows.into_iter().for_each(|(start, window)| group.entry(start).or_default().add(window));
         self.windows += group.len() - before;
-        match self.windows > QUERY_WINDOWS_MAX {
-            true => Err(too_many_windows(self.windows)),
-            false => Ok(()),
-        }
+        too_many_windows(self.windows)
     }
 
-    fn finish(self, query: &Query) -> Vec<Group> {
-        let values = |window: &GroupWindow| {
-            query.aggregates.iter().map(|aggregate| window.value(*aggregate)).collect()
+    fn finish(mut self, query: &Query) -> Result<Vec<Group>, InvalidRequest> {
+        if query.grouping == Grouping::All {
+            self.groups.entry(Vec::new()).or_default();
+        }
+        let window = |(start_ns, window): (i64, GroupWindow)| Window {
+            // A query of all time has no start worth showing.
+            start_ns: window.first_ns().filter(|_| start_ns == NO_FLOOR).unwrap_or(start_ns),
+            values: query.aggregates.iter().map(|aggregate| window.value(*aggregate)).collect(),
         };
-        let groups = self.groups.into_iter().map(|(tags, (series, windows))| {
-            let windows = windows.into_iter();
-            let windows = windows
-                .map(|(start_ns, window)| Window { start_ns, values: values(&window) })
-                .collect();
-            Group { tags, series, windows }
-        });
-        groups.collect()
+        let (mut groups, mut count) = (Vec::new(), 0);
+        for (tags, (series, windows)) in self.groups {
+            let windows = fill::filled(query, windows.into_iter().map(window).collect())?;
+            count += windows.len();
+            too_many_windows(count)?;
+            groups.push(Group { tags, series, windows });
+        }
+        Ok(groups)
     }
 }
 
