@@ -194,8 +194,8 @@ impl<T: DocumentType + 'static> Collection<T> {
         Ok(self.documents.modelled().count(self.raw().latest(), query).await?)
     }
 
-    /// Returns the untyped collection, for other fields than `T`'s, selected fields, JSONPath and index
-    /// maintenance.
+    /// Returns the untyped collection, for other fields than `T`'s, selected fields, JSONPath and
+    /// index maintenance.
     pub fn raw(&self) -> &aspen_layers::document::Collection {
         self.documents.collection()
     }

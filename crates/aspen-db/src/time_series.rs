@@ -216,8 +216,8 @@ impl TimeSeries {
         Ok(self.if_open()?.drop_series(selector).await?)
     }
 
-    /// Runs a [query](TimeSeries::query) of one aggregate over all selected series. Returns the start
-    /// and the result of each window that has one.
+    /// Runs a [query](TimeSeries::query) of one aggregate over all selected series. Returns the
+    /// start and the result of each window that has one.
     pub async fn aggregate(
         &self,
         selector: Selector,

@@ -65,7 +65,8 @@ pub fn parse_time(text: &str) -> Result<i64, ImportError> {
     })
 }
 
-/// Like [`parse_time`], but a time without an offset is in a zone such as `Europe/Berlin`, if given.
+/// Like [`parse_time`], but a time without an offset is in a zone such as `Europe/Berlin`, if
+/// given.
 ///
 /// # Errors
 /// Also if there is no such zone.

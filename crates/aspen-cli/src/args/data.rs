@@ -83,7 +83,8 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "FIELD", requires = "collection")]
     pub(crate) index: Vec<String>,
     /// Declare the kind of a field, as `aspen doc kinds` does. Can be repeated.
-    #[arg(long = "kind", value_name = "FIELD=KIND", value_parser = parse_kind, requires = "collection")]
+    #[arg(long = "kind", value_name = "FIELD=KIND", value_parser = parse_kind)]
+    #[arg(requires = "collection")]
     pub(crate) kinds: Vec<(String, FieldKind)>,
     #[command(flatten)]
     pub(crate) typing: TypingArgs,

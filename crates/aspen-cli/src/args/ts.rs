@@ -237,7 +237,8 @@ pub(crate) struct RetentionArgs {
     /// The collection name.
     pub(crate) name: String,
     /// Set the retention period for points: a duration, or `forever`.
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_retention(text).map(Retention))]
+    #[arg(long, value_name = "TIME")]
+    #[arg(value_parser = |text: &str| parse_retention(text).map(Retention))]
     pub(crate) points: Option<Retention>,
     /// Set the retention period for the roll-up of this width (1m=90d, 1h=forever).
     #[arg(long, value_name = "WIDTH=TIME", value_parser = parse_rollup_retention)]

@@ -43,8 +43,9 @@ pub trait KeyValueStore: Send + Sync {
         self.scan(request).await
     }
 
-    /// Answers as much of a request as it can in one round trip, at a revision or else linearizably.
-    /// With `None`, the caller makes ordinary reads. A store that wraps another should forward it.
+    /// Answers as much of a request as it can in one round trip, at a revision or else
+    /// linearizably. With `None`, the caller makes ordinary reads. A store that wraps another
+    /// should forward it.
     ///
     /// # Errors
     /// Only if those would fail too; see [`ReadError`].

@@ -8,8 +8,10 @@ fn each_spelling_of_a_value_has_one_form_and_forms_sort_by_value() {
     let timestamps = json!([
         ["-000002-01-01T00:00:00Z"],
         ["-000001-01-01T00:00:00Z"],
-        ["2030-01-01T10:00:00Z", "2030-01-01 11:00:00.0 +01:00:00", [2030, 1, 8, 30, 0, 0, -1, -30, 0]],
-        ["2030-01-01T10:00:00.5Z", {"secs_since_epoch": 1_893_492_000, "nanos_since_epoch": 500_000_000}],
+        ["2030-01-01T10:00:00Z", "2030-01-01 11:00:00.0 +01:00:00",
+         [2030, 1, 8, 30, 0, 0, -1, -30, 0]],
+        ["2030-01-01T10:00:00.5Z",
+         {"secs_since_epoch": 1_893_492_000, "nanos_since_epoch": 500_000_000}],
         ["2030-01-01T11:00:00.55+01:00[Europe/Paris]"],
         ["9999-12-31T23:59:59.999999Z"],
     ]);
@@ -63,6 +65,7 @@ proptest! {
         let [one, other] = offsets.map(|offset| base * 10_i128.pow(22) + offset);
         let form = |digits| decimal::form(&format!("{digits}e-{scale}")).unwrap();
         prop_assert_eq!(form(one).cmp(&form(other)), one.cmp(&other));
-        prop_assert_eq!(decimal::form(&FieldKind::Decimal.text(&form(one)).unwrap()), Some(form(one)));
+        let text = FieldKind::Decimal.text(&form(one)).unwrap();
+        prop_assert_eq!(decimal::form(&text), Some(form(one)));
     }
 }

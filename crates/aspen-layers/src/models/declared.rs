@@ -1,4 +1,4 @@
-//! What a collection has been told about its fields. SQL reads it without the `documents` feature.
+//! The declarations of a collection's fields. SQL reads them without the `documents` feature.
 
 use std::collections::BTreeMap;
 

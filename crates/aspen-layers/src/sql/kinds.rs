@@ -1,4 +1,4 @@
-//! How SQL shows and compares the fields that have a kind.
+//! The SQL values and comparisons of fields that have a kind.
 //!
 //! Decimals and durations are shown as numbers. Times and UUIDs are shown as they are stored, and
 //! compared by a sort key. As in SQLite, a time without a zone counts as UTC.
@@ -55,5 +55,6 @@ pub(super) fn key_of_form(kind: FieldKind, form: &str) -> String {
 
 /// Returns whether a JSON text is a date with a time.
 pub(super) fn is_datetime(json: &str) -> bool {
-    matches!(to_sql(json), SqlValue::Text(text) if text.contains(':') && key(FieldKind::Datetime, &text).is_some())
+    matches!(to_sql(json), SqlValue::Text(text)
+        if text.contains(':') && key(FieldKind::Datetime, &text).is_some())
 }

@@ -79,8 +79,8 @@ impl LayerTable {
         Self::open_for_query(namespace, name, &BTreeSet::new(), read)
     }
 
-    /// Like [`LayerTable::open`], with the indexes and name clashes that concern a query. `names` has
-    /// the query's identifiers as it spells them, and `*` if it selects all columns.
+    /// Like [`LayerTable::open`], with the indexes and name clashes that concern a query. `names`
+    /// has the query's identifiers as it spells them, and `*` if it selects all columns.
     ///
     /// # Errors
     /// As [`LayerTable::open`].

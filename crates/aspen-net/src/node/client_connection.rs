@@ -153,7 +153,8 @@ fn wrap(contents: Vec<EncodedRequest>) -> Vec<ClientRequest> {
 fn is_query(request: &ClientRequest) -> bool {
     use ClientRequest::{Encoded, Scan, Sql, SqlAllShards};
     matches!(request, Scan { .. } | Sql { .. } | SqlAllShards { .. })
-        || matches!(request, Encoded(content) if [SqlStatement::SPEC.id, Gather::SPEC.id].contains(&content.id()))
+        || matches!(request, Encoded(content)
+            if [SqlStatement::SPEC.id, Gather::SPEC.id].contains(&content.id()))
 }
 
 /// Sends the responses of a mixed batch as its parts finish. The parts keep running while the

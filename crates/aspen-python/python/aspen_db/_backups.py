@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 
-from aspen_db._samples import _EPOCH, _to_micros
+from aspen_db._samples import _EPOCH, _to_nanos
 
 
 class BackupReport(int):
@@ -22,4 +22,4 @@ class BackupReport(int):
 
 
 def encode_moment(time: datetime | None) -> int | None:
-    return None if time is None else max(_to_micros(time) // 1000, 0)
+    return None if time is None else max((_to_nanos(time) // 1_000) // 1000, 0)

@@ -33,7 +33,7 @@ async fn columns_are_detected_and_windows_follow_the_calendar() {
         ("opne", "no series has the metric"),
         ("open --from 1960 --by symbl", "has the tag \"symbl\""),
         ("open --from 1600", "1600 is read as nanoseconds"),
-        ("open", "no points between"),
+        ("open --from -1h", "no points between"),
     ] {
         let (_, remarks) = shell.run(&format!("ts query m {query}")).await.unwrap();
         assert!(remarks.contains(remark), "{remarks}");

@@ -23,9 +23,10 @@ const DEPTH_MAX: usize = 32;
 ///
 /// A test is a path ([`super::FieldPath`], or `@id` for the document's id), an operator and a JSON
 /// value: `=`, `!=`, `<`, `<=`, `>`, `>=`, `in [1, 2]`, `starts with "x"`, `is null`,
-/// `is not null`. A path to or through an array matches if any of its values does; `!=` means `not … =`. A
-/// comparison matches only values of the same type. A missing field is null, and so is a `[*]` path
-/// with no values. Only `in` takes arrays and objects, which it compares by their contents.
+/// `is not null`. A path to or through an array matches if any of its values does; `!=` means `not
+/// … =`. A comparison matches only values of the same type. A missing field is null, and so is a
+/// `[*]` path with no values. Only `in` takes arrays and objects, which it compares by their
+/// contents.
 ///
 /// ```
 /// use aspen_layers::document::filter;

@@ -28,8 +28,9 @@ impl Collection {
     /// Finds documents, by indexes where that is faster than reading all documents. The reads of a
     /// transaction are checked for conflicts at its commit; long queries should read a snapshot.
     ///
-    /// A query is a [`crate::query::Predicate`], made by [`super::filter`] or [`crate::query::field`], with an
-    /// order and a limit. Numbers are compared by their value, whatever their type.
+    /// A query is a [`crate::query::Predicate`], made by [`super::filter`] or
+    /// [`crate::query::field`], with an order and a limit. Numbers are compared by their value,
+    /// whatever their type.
     ///
     /// # Errors
     /// [`DocumentError::InvalidField`]; [`DocumentError::Query`] when the query cannot be planned

@@ -1,4 +1,4 @@
-//! Where a path leads in the stored documents, and how the values there are read.
+//! Places: the stored fields that a path leads to, and how their values are read.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

@@ -40,7 +40,8 @@ impl Collection {
         self.opened().records.inner.with_guesses(reader, attempt).await
     }
 
-    /// Returns the records with the indexes of the state that `reader` reads, and the query in their terms.
+    /// Returns the records with the indexes of the state that `reader` reads, and the query in
+    /// their terms.
     #[boxed]
     pub(super) async fn queried(
         &self,
@@ -107,7 +108,8 @@ impl Collection {
         let mut tests = Vec::new();
         id_tests(&query.filter, &mut tests);
         let Some(id) = fields.0.get(ID_FIELD) else { return Ok(()) };
-        let is_filled = matches!(&id.place.fallbacks[..], [(_, it)] if it.missing == Missing::Id && it.aliases.is_empty());
+        let is_filled = matches!(&id.place.fallbacks[..],
+            [(_, it)] if it.missing == Missing::Id && it.aliases.is_empty());
         if !is_filled && !id.place.fallbacks.is_empty() {
             return Ok(());
         }

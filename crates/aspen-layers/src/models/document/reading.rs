@@ -1,4 +1,4 @@
-//! How an index reads its fields, and the tuples that it has for a document.
+//! The reading of an index's fields, and the tuples that it has for a document.
 //!
 //! Invariant: no index takes a document that has an array on a path without `[*]`. An entry can
 //! therefore differ from what a query sees only as `view` describes.

@@ -264,7 +264,9 @@ impl ResolvedField {
             Some(_) => Err(InvalidRequest::new(format!(
                 "document {id} lacks `{path}`, whose default is not a fixed value; store the field first, with a bulk change of all documents"
             ))),
-            None if name.starts_with(EXACT_PREFIX) => Ok(values.into_iter().map(exact_element).collect()),
+            None if name.starts_with(EXACT_PREFIX) => {
+                Ok(values.into_iter().map(exact_element).collect())
+            }
             None => values.into_iter().map(|value| self.form(id, value)).collect(),
         })?
     }

@@ -118,7 +118,8 @@ pub(super) fn count_fields(value: &Value) -> usize {
     }
 }
 
-/// Refuses a number that a float would change. One with more digits than it needs is the same float.
+/// Refuses a number that a float would change. One with more digits than it needs is the same
+/// float.
 fn check_digits(text: &[u8]) -> Result<(), InvalidRequest> {
     // A float holds any 15 digits, unless they are very small.
     let may_change = |token: &&[u8]| token.len() > 15 || token.iter().any(u8::is_ascii_alphabetic);

@@ -113,8 +113,8 @@ impl GuessingReads {
         may_guess
     }
 
-    /// Returns the reader, unless a guess was wrong. The first call adds `ahead` to its request, and
-    /// takes it.
+    /// Returns the reader, unless a guess was wrong. The first call adds `ahead` to its request,
+    /// and takes it.
     pub(super) async fn checked(
         &self,
         ahead: &mut Option<(Vec<Key>, Vec<GatherScan>)>,

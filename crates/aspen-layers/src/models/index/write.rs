@@ -127,8 +127,8 @@ impl<C: Codec> PartitionWrite<'_, C> {
         Ok((catalog, changed_records))
     }
 
-    /// Saves inserts their reads of the catalog and the records, which are `keys`, and of the unique
-    /// entries. They guess all of them if they may, and otherwise read them in one request.
+    /// Saves inserts their reads of the catalog and the records, which are `keys`, and of the
+    /// unique entries. They guess all of them if they may, and otherwise read them in one request.
     async fn anticipate(
         &self,
         changes: &[(usize, Change<C>)],

@@ -22,8 +22,8 @@ pub enum Aggregate {
     First,
     /// The latest.
     Last,
-    /// The [increase](Aggregate::Increase) per second, over the part of the window that lies between
-    /// the series' first and last point. For several series, it is the sum of their rates.
+    /// The [increase](Aggregate::Increase) per second, over the part of the window that lies
+    /// between the series' first and last point. For several series, it is the sum of their rates.
     Rate,
     /// By how much a counter has risen. It rises evenly between two points, also if they lie in
     /// different windows or outside the query's range. A decrease is a reset to zero.

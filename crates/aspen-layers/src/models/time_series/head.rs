@@ -1,4 +1,4 @@
-//! What the registry knows about the stored points of one series.
+//! The head of a series: what the registry knows about its stored points.
 
 use std::ops::Range;
 

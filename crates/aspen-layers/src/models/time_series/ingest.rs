@@ -61,8 +61,8 @@ impl TimeSeries {
     /// Stores a batch of points. A point replaces any existing point of its series with the same
     /// timestamp. Now and then, a call also folds recent points and deletes expired ones.
     ///
-    /// A batch is not atomic: after an error, part of it may be stored. In that case ingest the same
-    /// batch again; points that are already stored stay unchanged, except that those of
+    /// A batch is not atomic: after an error, part of it may be stored. In that case ingest the
+    /// same batch again; points that are already stored stay unchanged, except that those of
     /// [`PointBatch::append`] are stored again.
     ///
     /// # Errors
@@ -126,8 +126,8 @@ impl TimeSeries {
         Ok(ingested)
     }
 
-    /// Checks that [`TimeSeries::ingest`] would store all points of a batch. It reads nothing unless
-    /// one is older than the retention.
+    /// Checks that [`TimeSeries::ingest`] would store all points of a batch. It reads nothing
+    /// unless one is older than the retention.
     ///
     /// # Errors
     /// If a series' points of such a time have been deleted, or a read fails.
@@ -182,7 +182,8 @@ impl TimeSeries {
         Err(InvalidRequest::new("a series was dropped repeatedly while being written").into())
     }
 
-    /// Returns the database for a write, which is repeated after an unknown outcome if `idempotent`.
+    /// Returns the database for a write, which is repeated after an unknown outcome if
+    /// `idempotent`.
     pub(crate) fn writer(&self, idempotent: bool) -> Result<Database, TimeSeriesError> {
         let database = &self.registry.database;
         let options = RunOptions { idempotent, ..database.options().clone() };

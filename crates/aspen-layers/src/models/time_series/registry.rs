@@ -23,7 +23,8 @@ pub const SELECTED_SERIES_MAX: usize = 100_000;
 /// How many names one request looks up.
 pub(crate) const LOOKED_UP_AT_ONCE: usize = 1_000;
 
-/// Follows ids and catalog entries. Clients of 0.1 would miss the journal, and this makes them fail.
+/// Follows ids and catalog entries. Clients of 0.1 would miss the journal, and this makes them
+/// fail.
 pub(crate) const JOURNAL_MARK: u8 = 1;
 
 pub(crate) type SeriesHeads = BTreeMap<SeriesId, (Series, SeriesHead)>;

@@ -47,9 +47,9 @@ impl TimeSeries {
     /// batches. Writes do the same step by step, so only a collection without writes needs this.
     ///
     /// Points are deleted a whole bucket at a time. New points for a deleted bucket are then
-    /// rejected ([`super::Ingested::too_old`]), because the remaining roll-ups could not be updated.
-    /// It is safe to run at any time, even concurrently, and the next run finishes an interrupted
-    /// one.
+    /// rejected ([`super::Ingested::too_old`]), because the remaining roll-ups could not be
+    /// updated. It is safe to run at any time, even concurrently, and the next run finishes an
+    /// interrupted one.
     ///
     /// # Errors
     /// [`TimeSeriesError::Missing`] if the collection was removed; otherwise transaction errors.
@@ -111,7 +111,8 @@ impl TimeSeries {
         Ok(Self { options: entry.options.into(), ..self.clone() })
     }
 
-    /// Continues the sweep that is due. Each group is claimed first, so that writers share the work.
+    /// Continues the sweep that is due. Each group is claimed first, so that writers share the
+    /// work.
     #[boxed]
     pub(crate) async fn sweep_some(&self, groups: usize) -> Result<(), TimeSeriesError> {
         let now_ns = self.layer.now_ns();

@@ -62,12 +62,6 @@ impl Selector {
         Self { only: Some(series.clone()), ..Self::metric(series.metric()) }
     }
 
-    /// Selects this series, and any series that has the same metric and tags plus additional tags.
-    pub fn of_series(series: &Series) -> Self {
-        let tags = series.tags().iter();
-        tags.fold(Self::metric(series.metric()), |selector, (tag, value)| selector.with(tag, value))
-    }
-
     /// Restricts the selection to series whose tag has this value.
     pub fn with(self, tag: impl Into<String>, value: impl Into<String>) -> Self {
         self.with_any(tag, [value])

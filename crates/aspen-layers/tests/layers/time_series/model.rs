@@ -72,10 +72,12 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => prop::collection::vec(point, 0..20).prop_map(Step::Ingest),
         4 => run.prop_map(|(from, step, count)| Step::Run { from, step, count }),
-        10 => (bound(), bound(), window).prop_map(|(a, b, window)| Step::Query { from: a.min(b), to: a.max(b), window }),
+        10 => (bound(), bound(), window)
+            .prop_map(|(a, b, window)| Step::Query { from: a.min(b), to: a.max(b), window }),
         3 => Just(Step::Fold),
         1 => Just(Step::Drop),
-        3 => (TIMES.start..TIMES.end + 3_000, any::<bool>()).prop_map(|(now, expires)| Step::Clock { now, expires }),
+        3 => (TIMES.start..TIMES.end + 3_000, any::<bool>())
+            .prop_map(|(now, expires)| Step::Clock { now, expires }),
     ]
 }
 

@@ -114,7 +114,8 @@ const PINNED_HEADER: &str = concat!(
     "00"
 );
 
-/// The points (5, 1), (12, 2) and (108, -0.5): one block; of each roll-up the sketches and the summaries.
+/// The points (5, 1), (12, 2) and (108, -0.5): one block; of each roll-up the sketches and the
+/// summaries.
 const PINNED: [(&str, &str); 6] = [
     ("628000000000000005", "0100030000000000000000053ff000000000000087612bffe0b2c057ff"),
     ("71000000000000000a8000000000000000", "010200000001fb409c0101000001fb629c01"),

@@ -116,7 +116,7 @@ struct Subschema {
 }
 
 /// A subschema, and where it is.
-struct Place<'r> {
+struct SchemaPlace<'r> {
     schema: &'r Value,
     resolver: Resolver<'r>,
     draft: Draft,
@@ -162,13 +162,13 @@ impl<'r> Walk<'r> {
             return Ok(*node);
         }
         self.open.push((schema, resolver.clone(), self.nodes.len()));
-        let node = self.visit(&Place { schema, resolver, draft, pointer_bytes, depth })?;
+        let node = self.visit(&SchemaPlace { schema, resolver, draft, pointer_bytes, depth })?;
         self.open.pop();
         self.finished.insert(key, node);
         Ok(node)
     }
 
-    fn visit(&mut self, place: &Place<'r>) -> Result<usize, InvalidSchema> {
+    fn visit(&mut self, place: &SchemaPlace<'r>) -> Result<usize, InvalidSchema> {
         within("SCHEMA_PATH_LENGTH_MAX", SCHEMA_PATH_LENGTH_MAX as u64, place.depth as u64)?;
         self.charge(SUBSCHEMA_BYTES + place.pointer_bytes)?;
         self.graph.subschemas.insert(place.schema);
@@ -223,7 +223,7 @@ impl<'r> Walk<'r> {
     fn follow(
         &mut self,
         node: usize,
-        place: &Place<'r>,
+        place: &SchemaPlace<'r>,
         keyword: &str,
         value: &'r Value,
     ) -> Result<(), InvalidSchema> {
@@ -245,7 +245,8 @@ impl<'r> Walk<'r> {
             let resolver = resolver.descend_into(draft.create_resource_ref(schema));
             let Ok(resolver) = resolver else { continue };
             let pointer_bytes = place.pointer_bytes + (keyword.len() + name.len() + 8) as u64;
-            let child = self.visit(&Place { schema, resolver, draft, pointer_bytes, depth })?;
+            let child =
+                self.visit(&SchemaPlace { schema, resolver, draft, pointer_bytes, depth })?;
             if applicator.is_in_place {
                 self.nodes[node].in_place.push(child);
             } else {

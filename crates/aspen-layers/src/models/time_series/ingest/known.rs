@@ -1,4 +1,4 @@
-//! What a process remembers of a collection, so that a write needs no read.
+//! The cache of a collection's ids and groups, so that a write needs no read.
 //!
 //! All of it may be outdated or uncommitted. An id counts only together with its group's token.
 
