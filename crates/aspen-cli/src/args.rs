@@ -246,7 +246,7 @@ impl Cli {
             Command::Kv { etcd: false, command: KvCommand::Del(args) } => {
                 args.prefix.is_some() || args.range.is_some() || args.all
             }
-            // It limits their range deletes.
+            // It confines their keys.
             Command::Txn { .. } | Command::Kv { etcd: false, command: KvCommand::Txn { .. } } => {
                 true
             }

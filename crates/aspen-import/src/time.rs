@@ -66,12 +66,16 @@ pub fn parse_time(text: &str) -> Result<i64, ImportError> {
 }
 
 /// Like [`parse_time`], but a time without an offset is in a zone such as `Europe/Berlin`, if
-/// given.
+/// given, and a number has the unit that puts it between the years 2000 and 2100.
 ///
 /// # Errors
 /// Also if there is no such zone.
 pub fn parse_time_in(text: &str, zone: Option<&str>) -> Result<i64, ImportError> {
-    let (at_ns, zone) = (parse_time(text)?, zone.map(zone_named).transpose()?);
+    let zone = zone.map(zone_named).transpose()?;
+    if let Some(unit) = usual_unit(text).filter(|_| dates::compact(text).is_none()) {
+        return of_point(text, unit).map_err(ImportError::Invalid);
+    }
+    let at_ns = parse_time(text)?;
     let is_local = dates::compact(text).is_some() || dates::lacks_offset(text, None);
     let in_zone = zone.filter(|_| is_local).and_then(|zone| {
         let civil = Offset::UTC.to_datetime(Timestamp::from_nanosecond(at_ns.into()).ok()?);

@@ -112,19 +112,27 @@ impl PlainDeletion {
         })
     }
 
-    /// Checks the range deletes among operations that run as they are written.
+    /// Checks the writes among operations that run as they are written.
     ///
     /// # Errors
-    /// [`ReadError::Invalid`] if one would delete a layer's keys; otherwise the error of a read.
+    /// [`ReadError::Invalid`] if one would change a layer's keys; otherwise the error of a read.
     pub async fn check_operations(
         namespace: &Namespace,
         transaction: &aspen_core::Transaction,
         store: &dyn KeyValueStore,
     ) -> Result<(), ReadError> {
         for operation in transaction.success.iter().chain(&transaction.failure) {
-            if let Operation::DeleteRange { range } = operation {
-                require_within(namespace, range)?;
-                check_range(store, namespace, range).await?;
+            match operation {
+                Operation::DeleteRange { range } => {
+                    require_within(namespace, range)?;
+                    check_range(store, namespace, range).await?;
+                }
+                Operation::Put { key, .. }
+                | Operation::PutTtl { key, .. }
+                | Operation::PutVersionstamped { key, .. }
+                | Operation::Atomic { key, .. }
+                | Operation::Delete { key } => check_plain_write(key)?,
+                Operation::Get { .. } | Operation::Scan { .. } => {}
             }
         }
         Ok(())

@@ -321,7 +321,21 @@ def test_indexes_serve_filters_on_defaults(db):
     ]:
         assert not tasks.explain(where).startswith("scan"), where
         assert tasks.count(where) == tasks.count(where, index=index) == count
-    assert "in the order of the index" in tasks.explain('owner = "nobody"', order_by="rank")
+
+
+@dataclass
+class Ranked:
+    rank: int
+    owner: str = "nobody"
+
+
+def test_an_index_orders_the_documents_that_have_a_default(db):
+    owners = [{}, {"owner": "nobody"}, {"owner": "ada"}]
+    db.collection("t").insert_many({"rank": n} | owners[n % 3] for n in range(300))
+    tasks = db.collection("t", model=Ranked, indexes=[Index("by_owner", ["owner", "rank"])])
+    query = {"where": 'owner = "nobody"', "order_by": "-rank", "limit": 4}
+    assert "in the order of the index" in tasks.explain(**query)
+    assert [task.rank for task in tasks.find(**query)] == [298, 297, 295, 294]
 
 
 def test_a_partial_index_keeps_serving_its_filter(db):

@@ -28,8 +28,8 @@ If points in a series have the same time, the last one wins. Ingesting the same 
 changes nothing.";
 
 const TIMES: &str = "\
-Times: RFC 3339 (2024-05-01T12:00:00Z), a date (2024-05-01, May 1 2024, 2024-05, 2024), nanoseconds
-since 1970, now, or relative to now (-1h, -7d).
+Times: RFC 3339 (2024-05-01T12:00:00Z), a date (2024-05-01, May 1 2024, 2024-05, 2024), a Unix
+time in s, ms, us or ns, now, or relative to now (-1h, -7d).
 Aggregates: count, sum, avg, min, max, first, last, rate, increase, and percentiles such as p99.
 Tags: host=a, host=a,b (any of these), host!=a, host (has the tag), !host (lacks the tag).
 Quote a value that has a comma: 'site=\"Marlow, North\"'.";

@@ -5,6 +5,7 @@ use aspen_core::{
     Compare, CompareOperator, Key, KeyRange, KeyValue, KeyValueStore, Operation, OperationResult,
     ReadRequest, Revision, Transaction, TransactionOutcome, Value, WriteCommand,
 };
+use aspen_layers::check_plain_write;
 use aspen_text::Dialect::Http;
 use axum::http::StatusCode;
 use axum::http::header::ETAG;
@@ -32,11 +33,14 @@ pub(super) async fn get(call: &Call) -> Result<Reply> {
 
 pub(super) async fn put(call: &mut Call) -> Result<Reply> {
     let (key, value) = (call.params.key()?, call.value().await?);
+    check_plain_write(&key)?;
     set(call, key, value).await
 }
 
 pub(super) async fn delete(call: &Call) -> Result<Reply> {
-    remove(call, call.params.key()?).await
+    let key = call.params.key()?;
+    check_plain_write(&key)?;
+    remove(call, key).await
 }
 
 /// Returns a key and its token. The problem for an absent key has a token too.

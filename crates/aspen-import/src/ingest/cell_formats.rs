@@ -146,14 +146,15 @@ impl CellFormats {
     }
 }
 
-/// Returns the only unit in which any of the times is usual. Dates with an hour, like `2024030410`,
-/// would pass for seconds.
+/// Returns the unit in which a time is usual, and none is in 1970. Dates with an hour, like
+/// `2024030410`, would pass for seconds.
 fn detect_unit(times: &[String]) -> Option<TimeUnit> {
     let is_hour =
         |cell: &String| cell.len() == 10 && dates::compact(&format!("{cell}00")).is_some();
-    let is_number = |cell: &&String| cell.replacen(',', ".", 1).parse::<f64>().is_ok();
-    let mut units = times.iter().filter_map(|cell| time::usual_unit(&cell.replacen(',', ".", 1)));
-    let first = units.next().filter(|_| !times.iter().all(is_hour))?;
-    let has_numbers = times.first().filter(is_number).is_some();
-    (has_numbers && units.all(|unit| unit == first)).then_some(first)
+    let numbers: Vec<String> = times.iter().map(|cell| cell.replacen(',', ".", 1)).collect();
+    let unit = numbers.iter().find_map(|cell| time::usual_unit(cell))?;
+    let fits = |cell: &String| time::of_point(cell, unit).is_ok_and(|at| !time::is_in_1970(at));
+    let mut counted = numbers.iter().filter(|cell| cell.parse::<f64>().is_ok());
+    (numbers[0].parse::<f64>().is_ok() && counted.all(fits) && !times.iter().all(is_hour))
+        .then_some(unit)
 }

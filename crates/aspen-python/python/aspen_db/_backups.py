@@ -22,4 +22,4 @@ class BackupReport(int):
 
 
 def encode_moment(time: datetime | None) -> int | None:
-    return None if time is None else max((_to_nanos(time) // 1_000) // 1000, 0)
+    return None if time is None else max(_to_nanos(time) // 1_000_000, 0)

@@ -69,6 +69,8 @@ def encode_numbers(column: Any, code: str) -> bytes:
     if hasattr(column, "to_numpy"):
         column = column.to_numpy()
     if hasattr(column, "astype"):
+        if column.ndim != 1 or (hasattr(column, "mask") and column.mask.any()):
+            raise ValueError("a column must have one dimension, and no masked values")
         return bytes(column.astype(code, casting="same_kind").tobytes())
     return array(code, column).tobytes()
 

@@ -159,6 +159,15 @@ async fn scans_page_count_and_reverse() {
 }
 
 #[tokio::test]
+async fn the_keys_of_a_layer_are_refused() {
+    let (store, key) = (MemoryStore::new(), "coordination/queue/jobs\0x");
+    for line in [&["set", key, "1"][..], &["del", key], &["cas", key, "1", "--absent"]] {
+        assert_eq!(aspen(&store, line).await.1, 2, "{line:?}");
+    }
+    assert_eq!(store.revision().get(), 0);
+}
+
+#[tokio::test]
 async fn cas_tells_by_its_exit_code() {
     let store = MemoryStore::new();
     assert_eq!(aspen(&store, &["cas", "a", "1", "--absent"]).await.1, 0);
@@ -267,12 +276,14 @@ async fn del_takes_more_keys_than_one_write() {
 }
 
 #[tokio::test]
-async fn a_transaction_deletes_no_range_outside_its_namespace() {
+async fn a_transaction_reaches_nothing_outside_its_namespace() {
     let (store, script) = (MemoryStore::new(), tempfile::NamedTempFile::new().unwrap());
-    std::fs::write(&script, "\ndel --prefix other/\n").unwrap();
     aspen(&store, &["set", "other/1", "1"]).await;
     let txn = ["txn", script.path().to_str().unwrap(), "--namespace", "app/"];
-    assert_eq!(aspen(&store, &txn).await.1, 2);
+    for operation in ["get other/1", "del other/1", "del --prefix other/"] {
+        std::fs::write(&script, format!("\n{operation}\n")).unwrap();
+        assert_eq!(aspen(&store, &txn).await.1, 2, "{operation}");
+    }
     assert_eq!(aspen(&store, &["get", "other/1"]).await.0, "1\n");
     assert_eq!(aspen(&store, &txn[..2]).await.1, 0);
 }

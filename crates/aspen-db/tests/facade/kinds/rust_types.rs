@@ -150,3 +150,48 @@ async fn a_range_of_integers_does_not_skip_floats() -> Result<()> {
     }
     Ok(())
 }
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "by")]
+enum Payment {
+    Card { amount: Decimal },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Priority {
+    Low,
+    #[serde(alias = "Urgent")]
+    High,
+}
+
+#[derive(Debug, Serialize, Deserialize, DocumentType)]
+struct Sale {
+    #[document(id)]
+    id: u8,
+    payment: Payment,
+    #[document(index)]
+    priority: Priority,
+}
+
+#[tokio::test]
+async fn what_a_type_does_not_show_is_declared_or_refused() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let sales = db.collection::<Sale>("sales").await?;
+    for (id, cents) in [(1, 950), (2, 10_000)] {
+        let payment = Payment::Card { amount: Decimal::new(cents, 2) };
+        sales.insert(&Sale { id, payment, priority: Priority::Low }).await?;
+    }
+    let (large, high) = (field("payment.amount").gt(10), field("priority").eq("High"));
+    assert_eq!(sales.count(field("payment.by").eq("Card")).await?, 2);
+    assert_refused(sales.count(large.clone()).await, "declare the field's kind");
+    sales.set_kinds(&[("payment.amount", Some(aspen_db::document::FieldKind::Decimal))]).await?;
+    assert_eq!(sales.count(large).await?, 1);
+
+    assert_eq!(sales.count(high.clone()).await?, 0);
+    let payment = json!({"by": "Card", "amount": "1"});
+    let older = json!({"id": 3, "payment": payment, "priority": "Urgent"});
+    let id = aspen_db::document::DocumentId::new("3")?;
+    db.transact(async |tx| Ok(sales.raw().insert(tx.raw(), &id, &older).await?)).await?;
+    assert_refused(sales.count(high).await, "another variant");
+    Ok(())
+}

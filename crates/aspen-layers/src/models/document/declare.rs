@@ -34,8 +34,8 @@ impl Collection {
     /// rebuilt before this returns, while reads and writes continue.
     ///
     /// # Errors
-    /// If a field has another kind already, or documents are duplicates under the new one. The old
-    /// index then stays in force.
+    /// If a field has another kind already, or documents are duplicates under the new one. The
+    /// kinds that it has added are then forgotten again.
     pub async fn set_kinds(
         &self,
         kinds: &[(impl AsRef<str>, Option<FieldKind>)],
@@ -47,8 +47,19 @@ impl Collection {
             kinds.iter().try_for_each(|(path, kind)| declared.set(path, *kind))
         };
         self.refresh().await?;
+        let before = self.kinds();
         self.change_declared(&change).await?;
-        self.update_indexes(&[]).await
+        let updated = self.update_indexes(&[]).await;
+        if updated.as_ref().is_err_and(|error| error.kind() == ErrorKind::Conflict) {
+            // Otherwise, a unique index would go on taking values that filters find equal.
+            let added = kinds.iter().filter(|(path, _)| !before.contains_key(&path.to_string()));
+            let forget = |declared: &mut Declared| {
+                added.clone().try_for_each(|(path, _)| declared.set(path, None))
+            };
+            self.change_declared(&forget).await?;
+            self.update_indexes(&[]).await?;
+        }
+        updated
     }
 
     /// Tells the collection the kinds in this handle's model, and builds the indexes that it lacks

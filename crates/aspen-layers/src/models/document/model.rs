@@ -43,6 +43,9 @@ pub(super) struct Shape {
     pub(super) members: Vec<Member>,
     /// The shape of a list's items, or of an object's other fields.
     pub(super) rest: Option<usize>,
+    /// Whether the type reads more than it shows: an enum with aliases, or one that is tagged.
+    #[serde(skip)]
+    pub(super) is_vague: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -115,8 +118,13 @@ impl Shape {
 impl Model {
     /// Returns a shape. One that is not described allows everything.
     pub(super) fn shape(&self, at: Option<usize>) -> &Shape {
-        static ANY: Shape =
-            Shape { holds: ValueType::Any, choices: Vec::new(), members: Vec::new(), rest: None };
+        static ANY: Shape = Shape {
+            holds: ValueType::Any,
+            choices: Vec::new(),
+            members: Vec::new(),
+            rest: None,
+            is_vague: false,
+        };
         at.and_then(|at| self.shapes.get(at)).unwrap_or(&ANY)
     }
 

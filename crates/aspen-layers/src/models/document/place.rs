@@ -34,6 +34,8 @@ pub(super) struct KnownPlace<'a> {
     /// The position of its shape, if a model describes it.
     pub(super) shape: Option<usize>,
     pub(super) choices: &'a [Value],
+    /// Whether it is in a type that reads more than it shows.
+    pub(super) is_vague: bool,
 }
 
 /// All that tells what a path means.
@@ -49,8 +51,14 @@ impl<'a> Vocabulary<'a> {
     pub(super) fn locate(self, written: &FieldPath) -> Result<KnownPlace<'a>, DocumentError> {
         let empty = FieldPath { segments: Vec::new() };
         let (place, shape) = (Place::plain(empty.clone()), self.model.map(|_| 0));
-        let mut found =
-            KnownPlace { place, renamed: empty, holds: ValueType::Any, shape, choices: &[] };
+        let mut found = KnownPlace {
+            place,
+            renamed: empty,
+            holds: ValueType::Any,
+            shape,
+            choices: &[],
+            is_vague: false,
+        };
         for segment in &written.segments {
             if *segment != PathSegment::Each {
                 self.enter_lists(&mut found);
@@ -67,6 +75,7 @@ impl<'a> Vocabulary<'a> {
         // The id is a text, by which a lookup finds the document.
         let is_id = found.holds == ValueType::Kind(FieldKind::Uuid) && found.place.name() == "id";
         found.place.kind = found.holds.kind().filter(|_| !is_id).map(FieldKind::family);
+        found.is_vague |= self.model.is_some_and(|model| model.shape(found.shape).is_vague);
         found.choices = self.model.map_or(&[], |model| &model.shape(found.shape).choices);
         Ok(found)
     }
@@ -104,6 +113,7 @@ impl<'a> Vocabulary<'a> {
             PathSegment::Each => (None, shape.holds == ValueType::LIST || shape.holds.is_unknown()),
             PathSegment::Name(name) => (shape.member_or_alias(name), shape.is_open()),
         };
+        found.is_vague |= shape.is_vague;
         let Place { path, fallbacks, .. } = &mut found.place;
         if let Some(member) = member.filter(|member| member.fallback != Fallback::default()) {
             fallbacks.push((path.segments.len(), member.fallback.clone()));

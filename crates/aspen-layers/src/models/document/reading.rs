@@ -80,7 +80,14 @@ impl Reading {
             .cloned()
             .unwrap_or_else(|| Place::plain(path.clone()));
         let holds = place.kind.map_or(ValueType::Any, ValueType::Kind);
-        KnownPlace { place, renamed: path.clone(), holds, shape: None, choices: &[] }
+        KnownPlace {
+            place,
+            renamed: path.clone(),
+            holds,
+            shape: None,
+            choices: &[],
+            is_vague: false,
+        }
     }
 }
 

@@ -31,6 +31,8 @@ pub(super) struct ResolvedField {
     pub(super) is_modelled: bool,
     /// Whether its times must have a zone, or must not.
     pub(super) is_zoned: Option<bool>,
+    /// If its type reads more than it shows: the values that it writes, as far as they are known.
+    pub(super) vague: Option<Vec<Value>>,
     pub(super) tests: Vec<Test>,
     pub(super) is_negated: bool,
     pub(super) is_ordered: bool,
@@ -236,6 +238,7 @@ impl ResolvedFields {
             holds: found.holds,
             is_modelled: found.shape.is_some(),
             is_zoned,
+            vague: found.is_vague.then(|| found.choices.to_vec()),
             tests: Vec::new(),
             is_negated: false,
             is_ordered: false,
@@ -271,12 +274,45 @@ impl ResolvedField {
         })?
     }
 
+    /// Returns whether a test has an operand that no text equals.
+    pub(super) fn has_number_operand(&self) -> bool {
+        let is_number =
+            |it: &&Element| !is_whole(it) && !matches!(it, Element::String(_) | Element::Bool(_));
+        self.tests.iter().flat_map(operands).any(|it| is_number(&it))
+    }
+
+    /// Refuses a text that the model may read as something that compares differently.
+    pub(super) fn refuse_if_vague(&self, id: &str, text: &str) -> Result<(), InvalidRequest> {
+        let Some(choices) = self.vague.as_ref().filter(|_| self.is_compared()) else {
+            return Ok(());
+        };
+        let is_of = |kind: FieldKind| kind.form(&text.into()).is_some();
+        let is_sorted =
+            self.is_ordered || self.tests.iter().any(|it| matches!(it, Test::Within(_)));
+        let problem = if !choices.is_empty() && !choices.iter().any(|it| it == text) {
+            "which the type reads as another variant; rewrite that document"
+        } else if self.holds == ValueType::Any
+            && (is_sorted || self.has_number_operand())
+            && (is_of(FieldKind::Decimal) || is_of(FieldKind::Datetime) && text.contains(':'))
+        {
+            "and the type does not show whether that is text; declare the field's kind with \
+             set_kinds, or compare it as text through an untyped handle"
+        } else {
+            return Ok(());
+        };
+        let path = &self.place.path;
+        Err(InvalidRequest::new(format!(
+            "cannot compare `{path}`: document {id} has {text:.60?} there, {problem}"
+        )))
+    }
+
     fn form(&self, id: &str, value: &Value) -> Result<Element, InvalidRequest> {
         let (form, path) = (self.place.form(value), &self.place.path);
         if let Some(is_zoned) = zone_of(&self.place, &form).filter(|it| Some(!it) == self.is_zoned)
         {
             return Err(zone_mismatch(&self.place, is_zoned, &format!(" in document {id}")));
         }
+        value.as_str().map_or(Ok(()), |text| self.refuse_if_vague(id, text))?;
         let fits = match (self.holds, &form) {
             (_, Element::Null) | (ValueType::Any | ValueType::Opaque | ValueType::Object, _) => {
                 true

@@ -81,6 +81,7 @@ impl FieldView<DocumentCodec> for DocumentView {
             (Element::String(_), ValueType::Opaque) => {
                 "a text in a form of the model's own".to_owned()
             }
+            (Element::String(text), ValueType::Any) => return Ok(field.refuse_if_vague(id, text)?),
             _ => return Ok(()),
         };
         let path = &field.place.path;
@@ -138,8 +139,22 @@ impl DocumentView {
         };
         let tests =
             other_zone.into_iter().chain(least.map(|least| within(Included(least), Unbounded)));
-        tests.filter(|_| field.is_compared()).collect()
+        tests.chain(vague_texts(field)).filter(|_| field.is_compared()).collect()
     }
+}
+
+/// Returns the texts that [`ResolvedField::refuse_if_vague`] must see, although no test takes them.
+fn vague_texts(field: &ResolvedField) -> Vec<Test> {
+    let is_numeric = field.holds == ValueType::Any && field.has_number_operand();
+    let Some(choices) = field.vague.as_ref().filter(|it| !it.is_empty() || is_numeric) else {
+        return Vec::new();
+    };
+    let mut names: Vec<&str> = choices.iter().filter_map(|choice| choice.as_str()).collect();
+    names.sort_unstable();
+    let ends = names.iter().map(|name| Excluded(Element::from(*name)));
+    let lower = std::iter::once(Included("".into())).chain(ends.clone());
+    let gaps = lower.zip(ends.chain([Unbounded]));
+    gaps.map(|(lower, upper)| Test::Within(Interval { lower, upper })).collect()
 }
 
 /// Returns whether the query treats what a fallback gives otherwise than null.

@@ -9,7 +9,7 @@ use crate::tuple::PackError;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeSeriesError {
     /// There is no such collection; it may have been removed while it was open.
-    #[error("time series collection {name:?} does not exist")]
+    #[error("time series collection {name:?} does not exist, or is not the one that was opened")]
     Missing {
         /// The name asked for.
         name: String,

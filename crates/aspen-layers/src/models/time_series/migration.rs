@@ -16,7 +16,7 @@ use super::header::{CollectionHeader, SeriesGroup, decode_record};
 use super::keys::id_in;
 use super::layer::encoded;
 use super::series::SeriesId;
-use super::{TimeSeries, TimeSeriesError};
+use super::{Point, TimeSeries, TimeSeriesError};
 use crate::models::removal_mark::set_removal_mark;
 
 /// How many series one transaction migrates.
@@ -134,6 +134,10 @@ impl TimeSeries {
             let floors = std::iter::once(state.floor_ns).chain(state.rollup_floors_ns);
             head.floors = Floors(floors.map(|floor| floor.unwrap_or(NO_FLOOR)).collect());
             head.floors.0.resize(1 + self.options.rollups.len(), NO_FLOOR);
+            if head.last().is_some() && head.floors.lowest() > NO_FLOOR {
+                // Its first point may be gone without a trace.
+                head.add(&[Point::new(NO_FLOOR, 0.0)]);
+            }
         }
         Ok(head)
     }

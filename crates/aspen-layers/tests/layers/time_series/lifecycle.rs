@@ -152,3 +152,19 @@ fn a_point_that_is_too_late_leaves_the_roll_ups_of_its_time_alone() {
         assert_eq!(groups[0].windows[0].values, [Some(3.0), Some(3.0)]);
     });
 }
+
+#[test]
+fn an_increase_fails_if_the_point_before_its_range_is_gone() {
+    block_on(async {
+        let options = TimeSeriesOptions { retention_ns: Some(3_000), rollups: vec![], ..small() };
+        let metrics = layer().1.create("m", options).await.unwrap();
+        ingest(&metrics, &series("a"), &points([(0, 0.0), (9_000, 900.0), (10_000, 1_000.0)]))
+            .await;
+        let query =
+            Query::new(Selector::metric("cpu"), 8_000, 11_000).aggregates([Aggregate::Increase]);
+        assert_eq!(metrics.query(&query).await.unwrap()[0].windows[0].values, [Some(200.0)]);
+        metrics.expire(10_000).await.unwrap();
+        let error = metrics.query(&query).await.unwrap_err().to_string();
+        assert!(error.contains("would be incomplete"), "{error}");
+    });
+}

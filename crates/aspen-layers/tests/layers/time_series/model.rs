@@ -128,14 +128,18 @@ impl Model {
                 };
                 let level =
                     WIDTHS.iter().rposition(|width| is_whole(*width)).map_or(0, |at| at + 1);
-                return assert!(times.start < self.kept_from(level), "{error}");
+                // A counter also needs the point before the range.
+                let before =
+                    self.points.values().filter_map(|it| it.range(..times.start).next_back());
+                let has_lost = before.into_iter().any(|(at, _)| *at < self.kept_from(2));
+                return assert!(has_lost || times.start < self.kept_from(level), "{error}");
             }
         };
         for (series, points) in &self.points {
             let tags: Vec<_> = series.tags().clone().into_iter().collect();
             let found = groups.iter().filter(|group| group.tags == tags).flat_map(|it| &it.windows);
             let mut found: BTreeMap<_, _> = found.map(|it| (it.start_ns, &it.values)).collect();
-            // The point before the range may have expired completely.
+            // A series that has expired completely starts afresh.
             let before = points.range(..times.start).next_back();
             let has_counter = before.is_none_or(|(at, _)| *at >= self.kept_from(2));
             let mut start = times.start;

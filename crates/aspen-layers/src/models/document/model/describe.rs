@@ -41,6 +41,7 @@ impl Model {
             samples: Vec::new(),
             known: BTreeMap::new(),
             defaulted: Vec::new(),
+            enums: Vec::new(),
         };
         describer.describe(&Path::default());
         flattened.into_iter().for_each(|inner| describer.flatten(inner));
@@ -77,6 +78,7 @@ struct Describer {
     /// The fields that may have a default: their struct's path and shape, their place in it, and
     /// whether they are optional.
     defaulted: Vec<(Path, usize, usize, bool)>,
+    enums: Vec<(Path, usize)>,
 }
 
 impl Describer {
@@ -136,6 +138,8 @@ impl Describer {
             Request::Any => ValueType::Any,
         };
         let at = self.add(holds, self.accepted(path, |_| true));
+        let is_json = types.last().is_some_and(|name| name.starts_with("serde_json::"));
+        self.shapes[at].is_vague = holds == ValueType::Any && !is_json;
         if holds == ValueType::LIST || holds == ValueType::Object {
             self.describe_rest(path, at, request);
         }
@@ -164,6 +168,7 @@ impl Describer {
         self.samples[at] = plain.first().map(|name: &&str| json!(name));
         self.shapes[at].choices =
             plain.into_iter().filter(|_| with_data.is_empty()).map(Value::from).collect();
+        self.enums.push((path.clone(), at));
         for name in with_data {
             let (shape, _) = self.describe(&path.then(at, name));
             let sample = self.samples[shape].as_ref().map(|inner| json!({ name: inner }));
@@ -259,6 +264,9 @@ impl Describer {
             let missing = self.default_of(&path, at, place, is_optional).unwrap_or(unknown);
             self.shapes[at].members[place].fallback.missing = missing;
         }
+        for (path, at) in std::mem::take(&mut self.enums) {
+            self.remove_aliases(&path, at);
+        }
         // A field may be written without being read.
         let written =
             self.samples[0].as_ref().and_then(|sample| self.written(&Path::default(), sample));
@@ -275,6 +283,18 @@ impl Describer {
         }
         let sample = self.samples.swap_remove(0);
         Model { name: type_name.to_owned(), shapes: self.shapes, coerces: false, sample }
+    }
+
+    /// Leaves only the variants that an enum writes among its choices.
+    fn remove_aliases(&mut self, path: &Path, at: usize) {
+        let all = self.shapes[at].choices.clone();
+        let is_own = |name: &&Value| {
+            self.written(path, name).is_none_or(|it| it == **name || !all.contains(&it))
+        };
+        let own: Vec<Value> = all.iter().filter(is_own).cloned().collect();
+        let takes_others = !all.is_empty() && self.refusal(path, &json!("\0")).is_none();
+        self.shapes[at].is_vague = own.len() < all.len() || takes_others;
+        self.shapes[at].choices = own;
     }
 
     fn default_of(

@@ -70,7 +70,9 @@ impl TimeSeries {
         let read = stream::iter(reads).map(async |(selected, pending)| {
             let keys = self.registry.keys.series(selected.id);
             let stored = self.stored(snapshot, &keys, &selected.head);
-            let windows = Box::pin(SeriesReader { query, stored, pending, rollups }.read()).await?;
+            let has_open_start = since_ns == NO_FLOOR;
+            let reader = SeriesReader { query, stored, pending, rollups, has_open_start };
+            let windows = Box::pin(reader.read()).await?;
             Ok::<_, TimeSeriesError>((selected.series, windows))
         });
         let (mut read, mut groups) = (read.buffered(SERIES_IN_FLIGHT), GroupBuilder::default());
@@ -109,11 +111,11 @@ impl TimeSeries {
     }
 }
 
-fn cut_off(cut_ns: i64, floors: &Floors) -> InvalidRequest {
+pub(super) fn cut_off(cut_ns: i64, floors: &Floors) -> InvalidRequest {
     let before_ns = cut_ns.max(floors.points());
     let time = jiff::Timestamp::from_nanosecond(before_ns.into()).unwrap_or_default();
     let otherwise = match floors.lowest() < floors.points() {
-        true => ", or ask for whole windows of a roll-up that is kept longer, such as whole hours",
+        true => ", or ask for whole windows of a roll-up that is kept longer, such as hours in UTC",
         false => "",
     };
     InvalidRequest::new(format!(

@@ -7,6 +7,7 @@ use aspen_core::InvalidRequest;
 use aspen_txn::Snapshot;
 
 use super::plan::{TimeSegment, UsableRollup, plan};
+use super::run::cut_off;
 use super::{Query, too_many_windows};
 use crate::time_series::aggregate::SeriesWindow;
 use crate::time_series::blocks::{StoredSeries, overlap, points_within};
@@ -29,6 +30,8 @@ pub(super) struct SeriesReader<'a> {
     pub(super) stored: StoredSeries<'a, Snapshot>,
     pub(super) pending: Vec<Point>,
     pub(super) rollups: &'a [UsableRollup],
+    /// Whether the query asks only for what the retention has left.
+    pub(super) has_open_start: bool,
 }
 
 /// Returns the end of the last part of a query's range that the floors have cut off, if a series
@@ -86,6 +89,13 @@ impl SeriesReader<'_> {
         if self.query.needs_counter() {
             let (before, after) =
                 futures_util::try_join!(self.around(times.start), self.around(times.end))?;
+            let has_lost_start =
+                before[0].is_none() && !span.is_empty() && span.start < times.start;
+            if let Some(first) = before[1].filter(|it| has_lost_start && it.at_ns > times.start)
+                && !self.has_open_start
+            {
+                return Err(cut_off(first.at_ns, &Floors::default()).into());
+            }
             windows.add_counter(before[0], after[1])?;
         }
         Ok(windows.windows)
