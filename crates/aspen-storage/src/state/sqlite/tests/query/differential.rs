@@ -133,7 +133,10 @@ impl Stores {
             let rows = ask(store, query).await.map(|reply| reply.rows);
             let found = rows.map(|rows| rows.iter().map(|row| format!("{:?}", row.0)).collect());
             let found = found.map(normalized);
-            if found != expected {
+            // SQLite would order such a value as text, which nobody means.
+            let is_refused = matches!(&found, Err(SqlError::InvalidSql(problem))
+                if problem.starts_with("`value` holds text") && query.contains(".value "));
+            if found != expected && !is_refused {
                 let (found, expected) = (format!("{found:?}"), format!("{expected:?}"));
                 differences.push(format!("{query}\n{shards}: {found:.400}\nnot {expected:.400}"));
             }
