@@ -54,14 +54,24 @@ macro_rules! for_text_values {
     };
 }
 
+impl SqlValue {
+    /// Converts a decimal without an exponent. It stays text if a float would round it.
+    #[doc(hidden)]
+    pub fn of_decimal(text: &str) -> Self {
+        let digits = match text.contains('.') {
+            true => text.trim_end_matches('0').trim_end_matches('.'),
+            false => text,
+        };
+        let real = digits.parse().ok().filter(|real: &f64| real.to_string() == digits);
+        real.map_or_else(|| digits.into(), Self::Real)
+    }
+}
+
 impl<T: TextValue> From<T> for SqlValue {
     fn from(value: T) -> Self {
         let text = value.to_text();
         match T::KIND {
-            "decimal" | "duration" => {
-                let number = text.parse().map(Self::Integer).or(text.parse().map(Self::Real));
-                number.unwrap_or(Self::Text(text))
-            }
+            "decimal" | "duration" => text.parse().map_or(Self::of_decimal(&text), Self::Integer),
             _ => Self::Text(text),
         }
     }

@@ -150,34 +150,6 @@ impl ShardedSql {
         };
         self.permits.run_blocking(limit_ms, work).await
     }
-
-    /// Runs a query that has failed with `error` again, with the tables that `open` finds for the
-    /// names that are not views. All of them are read in one snapshot.
-    ///
-    /// # Errors
-    /// `error` if the query names no such table; otherwise as [`ShardedSql::run`].
-    pub async fn retry_with_tables(
-        &self,
-        shards: Arc<dyn QueriedShards>,
-        request: SqlRequest,
-        error: SqlError,
-        open: impl Fn(&str, ReadSnapshot<'_>) -> Result<Option<Box<dyn NamedTable>>, SqlError>
-        + Send
-        + 'static,
-    ) -> Result<SqlReply, SqlError> {
-        request.validate()?;
-        if cfg!(madsim) {
-            return Err(error);
-        }
-        let limit_ms = request.timeout_ms;
-        let work = move |stop: &StopSignal| {
-            run(&shards, &request, stop, Scope::AllKeys, |session, has_shard_column| {
-                named::run_once(session, has_shard_column, &request, &open)?
-                    .ok_or_else(|| error.clone())
-            })
-        };
-        self.permits.run_blocking(limit_ms, work).await
-    }
 }
 
 fn require_threads() -> Result<(), SqlError> {

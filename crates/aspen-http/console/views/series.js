@@ -113,7 +113,9 @@ async function extent(ask, from = -TIME_MS_MAX, to = TIME_MS_MAX) {
   const starts = found.flatMap(({ windows }) => windows.map(startOf));
   if (!starts.length) return [from, to];
   const [first, end] = [Math.min(...starts), Math.max(...starts) + width];
-  return windowing(first, end).width < windowing(from, to).width ? extent(ask, first, end) : [first, end];
+  return windowing(first, end).width < windowing(from, to).width
+    ? extent(ask, first, end)
+    : [first, end];
 }
 
 /** @param {Ask} ask @param {string} metric @param {string} aggregate @param {number} [span] */

@@ -50,6 +50,8 @@ pub(super) struct StoredDocuments {
     fields_key: Key,
     /// The kinds and fallbacks of the top-level fields, by their names.
     pub(super) declared: Declared,
+    /// The paths of all decimals, durations and times.
+    pub(super) ordered_by_kind: Vec<String>,
 }
 
 impl StoredDocuments {
@@ -91,8 +93,13 @@ impl StoredDocuments {
         let top_level = |(path, kind): (&String, &FieldKind)| {
             (*kind != FieldKind::List).then_some((top_level_field(path)?.to_owned(), kind.family()))
         };
+        let is_plain = |kind| {
+            matches!(kind, FieldKind::List | FieldKind::Float32 | FieldKind::Uuid | FieldKind::Date)
+        };
+        let ordered = declared.kinds.iter().filter(|(_, kind)| !is_plain(**kind));
+        let ordered_by_kind = ordered.map(|(path, _)| path.clone()).collect();
         declared.kinds = declared.kinds.iter().filter_map(top_level).collect();
-        Ok(Some(Self { partitions, metadata, fields_key, declared }))
+        Ok(Some(Self { partitions, metadata, fields_key, declared, ordered_by_kind }))
     }
 
     /// Returns the fields that writers have recorded. Clients before 0.1.3 record none.

@@ -4,6 +4,7 @@ use aspen_core::SqlValue;
 use serde_json::Value as Json;
 
 use super::json::to_sql;
+use crate::FieldKind;
 use crate::table::key_to_json;
 use crate::tuple::{Element, Uuid};
 
@@ -11,6 +12,7 @@ pub(super) fn key_to_sql(key: Element) -> SqlValue {
     match key {
         Element::Bytes(bytes) => SqlValue::Blob(bytes),
         Element::String(text) => SqlValue::Text(text),
+        _ if let Some(digits) = FieldKind::Decimal.text(&key) => SqlValue::of_decimal(&digits),
         other => to_sql(&key_to_json(&other).to_string()),
     }
 }

@@ -1,7 +1,8 @@
 //! The SQL values and comparisons of fields that have a kind.
 //!
-//! Decimals and durations are shown as numbers. Times and UUIDs are shown as they are stored, and
-//! compared by a sort key. As in SQLite, a time without a zone counts as UTC.
+//! Decimals and durations are shown as numbers, or as text if that would round them. Times and
+//! UUIDs are shown as they are stored, and compared by a sort key. As in SQLite, a time without a
+//! zone counts as UTC.
 
 use aspen_core::SqlValue;
 use serde_json::Value as Json;
@@ -26,7 +27,16 @@ pub(super) fn value(kind: FieldKind, json: &str) -> SqlValue {
     match &stored {
         _ if !kind.is_numeric() => SqlValue::Text(text),
         SqlValue::Text(digits) if let Ok(integer) = digits.parse() => SqlValue::Integer(integer),
-        _ => text.parse().map_or(stored, SqlValue::Real),
+        _ if kind == FieldKind::Float32 => text.parse().map_or(stored, SqlValue::Real),
+        _ => SqlValue::of_decimal(&text),
+    }
+}
+
+/// Converts JSON as `->>` does, except that an integer that a float would round becomes text.
+pub(super) fn unrounded(json: &str) -> SqlValue {
+    match to_sql(json) {
+        SqlValue::Real(_) if json.bytes().all(|byte| byte.is_ascii_digit()) => json.into(),
+        value => value,
     }
 }
 

@@ -165,6 +165,12 @@ impl LayerTable {
         kinds::collation(*self.kinds.get(&column)?)
     }
 
+    /// Returns whether the values at a path compare by their kind, and not as their JSON does.
+    #[doc(hidden)]
+    pub fn has_kind_at(&self, path: &str) -> bool {
+        matches!(&self.rows, RowSource::Documents(it) if it.ordered_by_kind.iter().any(|it| it == path))
+    }
+
     /// Returns whether a column holds the id.
     pub fn is_id(&self, column: usize) -> bool {
         matches!(self.columns.get(column), Some((_, ColumnSource::Id | ColumnSource::IntegerId)))
@@ -249,7 +255,9 @@ impl LayerTable {
     }
 
     fn value(&self, column: usize, json: &str) -> SqlValue {
-        self.kinds.get(&column).map_or_else(|| to_sql(json), |kind| kinds::value(*kind, json))
+        self.kinds
+            .get(&column)
+            .map_or_else(|| kinds::unrounded(json), |kind| kinds::value(*kind, json))
     }
 
     /// Gives the fields that a row lacks the values that a model would read.

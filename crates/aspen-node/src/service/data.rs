@@ -364,10 +364,13 @@ async fn sql_with_layers(
     id: GroupId,
     request: SqlRequest,
 ) -> Result<SqlReply, SqlError> {
-    let result = sql(&service.core, id, request.clone()).await;
-    let Some(all_shards) = service.all_shards.get().and_then(Weak::upgrade) else { return result };
-    let result = all_shards.retry_with_layers(Some(id), request, result).await;
-    result.map_err(|error| all_shards.retry_elsewhere_if_stopping(error))
+    if let Some(all_shards) = service.all_shards.get().and_then(Weak::upgrade) {
+        let reply = all_shards.run_if_of_tables(Some(id), &request).await;
+        if let Some(reply) = reply.map_err(|it| all_shards.retry_elsewhere_if_stopping(it))? {
+            return Ok(reply);
+        }
+    }
+    sql(&service.core, id, request).await
 }
 
 async fn sql(core: &Core, id: GroupId, request: SqlRequest) -> Result<SqlReply, SqlError> {

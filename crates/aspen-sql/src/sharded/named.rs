@@ -17,6 +17,7 @@ mod plan;
 mod resolve;
 mod reuse;
 mod sorted_rows;
+pub(super) mod sorted_terms;
 mod table;
 
 use std::ops::Bound;
@@ -30,11 +31,9 @@ use futures_util::future::try_join_all;
 
 pub(super) use self::resolve::NamedTables;
 pub(super) use self::reuse::KeptTable;
-use super::super::run::answer;
 use super::pages::READ_AHEAD_BYTES;
 use super::session::{Failure, QuerySession};
 use super::shard_sql::in_shard;
-use super::text::QueryText;
 
 /// Finds the table that has a name.
 pub(super) type OpenNamed<'a> =
@@ -105,6 +104,11 @@ pub trait NamedTable: Send + Sync {
         None
     }
 
+    /// Returns whether the values at a JSON path, such as `a.b`, have an order that `->>` loses.
+    fn has_kind_at(&self, _path: &str) -> bool {
+        false
+    }
+
     /// Returns the name and the leading columns of each index.
     fn indexes(&self) -> Vec<(String, Vec<usize>)> {
         Vec::new()
@@ -145,24 +149,6 @@ pub trait NamedTable: Send + Sync {
     fn estimated_rows(&self, _read: ReadSnapshot<'_>) -> Result<u64, SqlError> {
         Ok(0)
     }
-}
-
-/// Runs a query, unless `open` finds none of its tables.
-pub(super) fn run_once(
-    session: &Arc<QuerySession>,
-    has_shard_column: bool,
-    request: &SqlRequest,
-    open: OpenNamed<'_>,
-) -> Result<Option<SqlReply>, SqlError> {
-    let text = QueryText::new(&request.query, &SqlParameters::default());
-    let mut tables = NamedTables::new(session, has_shard_column, &request.query, text);
-    tables.resolve(open, &[])?;
-    if tables.list.is_empty() {
-        return Ok(None);
-    }
-    let (connection, views) = tables.connect()?;
-    let reply = answer(connection, views, request, session.reply_revision()?, &session.stop)?;
-    tables.refuse_ambiguity().map(|()| Some(reply))
 }
 
 fn read(session: &QuerySession, range: KeyRange, limit: usize) -> Result<Vec<KeyValue>, SqlError> {

@@ -11,6 +11,7 @@ use rusqlite::types::ValueRef;
 use super::super::math::Number;
 use super::super::run::value_ref;
 use super::ShardedSql;
+use super::named::sorted_terms::SortedTerms;
 
 /// The flags that describe the types of some values.
 pub(super) const NUMBER: u8 = 1;
@@ -19,6 +20,10 @@ pub(super) const NUMERIC_TEXT: u8 = 4;
 /// A date and a time with a `T` between them, and with the space that SQLite writes.
 pub(super) const ISO_TIME: u8 = 8;
 pub(super) const SQLITE_TIME: u8 = 16;
+/// Numeric text that is no code: it has a fraction, or more digits than an integer holds.
+pub(super) const DECIMAL_TEXT: u8 = 32;
+/// Text that starts with a letter.
+pub(super) const WORD: u8 = 64;
 
 const LONG_SYMBOLS: [&str; 10] = ["->>", "->", "||", "<<", ">>", "<=", ">=", "<>", "!=", "=="];
 
@@ -36,8 +41,9 @@ const NUMBER_FUNCTIONS: [&str; 9] =
 pub(super) fn type_flags(value: ValueRef<'_>) -> u8 {
     match value {
         ValueRef::Integer(_) | ValueRef::Real(_) => NUMBER,
-        ValueRef::Text([b'0'..=b'9' | b'-' | b'+', ..]) if Number::of(value).is_some() => {
-            TEXT | NUMERIC_TEXT
+        ValueRef::Text(text @ [b'0'..=b'9' | b'-' | b'+', ..]) if Number::of(value).is_some() => {
+            let is_decimal = text.contains(&b'.') || text.len() > 18;
+            TEXT | NUMERIC_TEXT | if is_decimal { DECIMAL_TEXT } else { 0 }
         }
         ValueRef::Text([_, _, _, _, b'-', _, _, b'-', _, _, between, _, _, b':', ..]) => {
             match between {
@@ -46,6 +52,7 @@ pub(super) fn type_flags(value: ValueRef<'_>) -> u8 {
                 _ => TEXT,
             }
         }
+        ValueRef::Text([first, ..]) if first.is_ascii_alphabetic() => TEXT | WORD,
         ValueRef::Text(_) => TEXT,
         ValueRef::Null | ValueRef::Blob(_) => 0,
     }
@@ -91,6 +98,7 @@ pub(super) struct QueryText {
     pub(super) comparisons: BTreeSet<SimpleComparison>,
     /// Whether a subquery or a natural join lets one name belong to several tables.
     pub(super) shares_names: bool,
+    pub(super) sorted: SortedTerms,
 }
 
 impl ShardedSql {
@@ -127,7 +135,8 @@ impl QueryText {
             }
         }
         let scopes = tokens.iter().filter(|token| token.is(&["SELECT", "NATURAL"])).count();
-        Self { names: names(&tokens), tokens, comparisons, shares_names: scopes > 1 }
+        let sorted = SortedTerms::of(query);
+        Self { names: names(&tokens), tokens, comparisons, shares_names: scopes > 1, sorted }
     }
 
     /// Returns the comparisons, with `column` in place of each `alias` that `is_alias` accepts and
@@ -252,7 +261,8 @@ pub(crate) fn refuse_number_against_value(
             && matches!(right, SqlToken::Literal(NUMBER) | SqlToken::Parameter(NUMBER))
     };
     (!text.comparisons.iter().any(is_refused)).ok_or_else(|| {
-        let problem = "`value` holds text, but the query compares it with a number; write CAST(value AS NUMERIC) or counter(value) to compare by value";
+        let problem = "`value` holds text, but the query compares it with a number; write \
+                       CAST(value AS NUMERIC) or counter(value) to compare by value";
         SqlError::InvalidSql(problem.to_owned())
     })
 }

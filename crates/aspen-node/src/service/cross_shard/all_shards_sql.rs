@@ -10,14 +10,15 @@ use aspen_core::request::RequestError;
 use aspen_core::request::sql::{SqlPage, SqlStatement};
 use aspen_core::{
     Consistency, GroupId, InvalidRequest, KeyRange, KeyValue, KeyValueStore, Projection, ReadError,
-    ReadRequest, Revision, ScanPage, ScanRequest, ShardId, SqlError, SqlQuery, SqlReply,
-    SqlRequest, WriteError, runtime,
+    ReadRequest, Revision, ScanPage, ScanRequest, ShardId, SqlError, SqlParameters, SqlQuery,
+    SqlReply, SqlRequest, WriteError, runtime,
 };
 use aspen_layers::Namespace;
 use aspen_layers::sql::SqlCursor;
 use aspen_sharding::ShardedStore;
 use aspen_sql::{QueriedShards, QueryAccess, ShardedSql};
 use async_trait::async_trait;
+use bytes::Bytes;
 
 use super::layer_tables;
 use crate::service::Service;
@@ -33,16 +34,21 @@ pub(crate) async fn statement(
     let Some(all_shards) = service.all_shards.get().and_then(Weak::upgrade) else {
         return Err(ReadError::Unavailable("the node is starting or stopping".to_owned()).into());
     };
+    // A simulation has no threads, and so only the views of one shard.
+    if cfg!(madsim) {
+        return Ok(Ok(None));
+    }
     let (began, _timer) = (runtime::now(), service.slow_log.time_statement(statement.group));
-    let page = all_shards.run_statement(&statement).await;
-    // Without a page, the client sends the query again, and that request is counted.
-    if !matches!(page, Ok(None)) {
+    let route = all_shards.route(&statement).await;
+    let is_counted_by_shard = matches!(route, Ok(SqlRoute::Shard(_)));
+    let page = async { all_shards.run_statement(route?, &statement).await }.await;
+    if !is_counted_by_shard {
         service.core.counters.requests.record_statement(began, page.as_ref().err());
     }
     if all_shards.is_stopping.load(Ordering::SeqCst) {
         all_shards.sql.end_paused();
     }
-    Ok(page.map_err(|error| {
+    Ok(page.map(Some).map_err(|error| {
         let error = if statement.position.is_some() { expire_cursor(error) } else { error };
         all_shards.retry_elsewhere_if_stopping(error)
     }))
@@ -53,6 +59,16 @@ fn expire_cursor(error: SqlError) -> SqlError {
         SqlError::Read(ReadError::Compacted { .. } | ReadError::Moved(_)) => SqlCursor::expired(),
         other => other,
     }
+}
+
+/// Where a statement runs.
+enum SqlRoute {
+    /// On the views of the only shard that it reads.
+    Shard(Arc<ClientShards>),
+    /// On the virtual tables of the keys of several shards.
+    Keys,
+    /// On virtual tables that also offer parameters, pages, collections and typed tables.
+    Tables,
 }
 
 /// Answers SQL over all shards.
@@ -81,18 +97,36 @@ impl AllShardsSql {
         error
     }
 
-    async fn run_statement(&self, statement: &SqlStatement) -> Result<Option<SqlPage>, SqlError> {
-        // A simulation has no threads, and so only the views of one shard.
-        if cfg!(madsim) {
-            return Ok(None);
-        }
+    async fn route(&self, statement: &SqlStatement) -> Result<SqlRoute, SqlError> {
         // A shard's own views show all keys.
         let is_root = statement.namespace.is_empty();
-        if is_root && statement.is_plain() && self.suits_views(statement).await? {
-            return Ok(None);
+        if !(is_root && statement.is_plain() && self.suits_views(statement).await?) {
+            return Ok(SqlRoute::Tables);
         }
+        let shards = self.shards(statement, None).await?;
+        let is_one = shards.owners(&KeyRange::all()).len() == 1;
+        Ok(if is_one { SqlRoute::Shard(shards) } else { SqlRoute::Keys })
+    }
+
+    async fn run_statement(
+        &self,
+        route: SqlRoute,
+        statement: &SqlStatement,
+    ) -> Result<SqlPage, SqlError> {
+        let request = || statement.request.clone();
+        let reply = match route {
+            SqlRoute::Tables => return self.run_on_tables(statement).await,
+            SqlRoute::Shard(shards) if let Some(only) = shards.only => {
+                shards.shard(only)?.sql(request()).await?
+            }
+            _ => retry_moved(|| self.run_on_keys(request())).await?,
+        };
+        Ok(SqlPage { reply, warnings: Vec::new(), next: None })
+    }
+
+    async fn run_on_tables(&self, statement: &SqlStatement) -> Result<SqlPage, SqlError> {
         if let Some(page) = self.sql.resume(statement).await? {
-            return Ok(Some(page));
+            return Ok(page);
         }
         let namespace = Namespace::new(statement.namespace.clone())?;
         let revisions = statement.position.as_ref().map(|position| position.revisions.clone());
@@ -103,10 +137,10 @@ impl AllShardsSql {
             // Collections and typed tables span shards.
             if is_whole { layer_tables::open(&namespace, name, &names, read) } else { Ok(None) }
         });
-        page.await.map(Some)
+        page.await
     }
 
-    /// Returns whether a query without parameters is left to the request for the views of keys.
+    /// Returns whether a query without parameters runs on the views of keys.
     /// One shard's views aggregate all keys faster, but cannot search `kv` by key.
     async fn suits_views(&self, statement: &SqlStatement) -> Result<bool, SqlError> {
         Ok(match self.sql.access_of(statement.request.clone()).await? {
@@ -154,53 +188,45 @@ impl AllShardsSql {
         Ok(Arc::new(shards))
     }
 
-    /// Runs a query, and again if the number of shards changes meanwhile.
+    /// Runs a query without parameters over all shards.
     pub(crate) async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
-        for _ in 1..SQL_ATTEMPTS_MAX {
-            match self.run(request.clone()).await {
-                Err(SqlError::Read(ReadError::Moved(moved))) => {
-                    tracing::debug!(%moved, "retrying a query");
-                }
-                answer => return answer.map_err(|error| self.retry_elsewhere_if_stopping(error)),
+        let run = || async {
+            match self.run_if_of_tables(None, &request).await? {
+                Some(reply) => Ok(reply),
+                None => self.run_on_keys(request.clone()).await,
             }
-        }
-        self.run(request).await.map_err(|error| self.retry_elsewhere_if_stopping(error))
+        };
+        retry_moved(run).await.map_err(|error| self.retry_elsewhere_if_stopping(error))
     }
 
-    async fn run(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
+    async fn run_on_keys(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
         let sharded = self.client.sharded().await?;
-        if let Some(shard) = sharded.only() {
-            return shard.sql(request).await;
+        match sharded.only() {
+            Some(shard) => shard.sql(request).await,
+            None => self.sql.run(Arc::new(ClientShards::new(sharded)), request).await,
         }
-        let result = self.sql.run(Arc::new(ClientShards::new(sharded)), request.clone()).await;
-        self.retry_with_layers(None, request, result).await
     }
 
-    /// Runs a query again if it may have failed because it names a collection or a typed table of
-    /// the root namespace. Those span shards, so a query of one `group` sees them only if that is
-    /// the only shard.
-    pub(crate) async fn retry_with_layers(
+    /// Runs a query if it names a collection or a typed table of the root namespace. Those span
+    /// shards, so a query of one `group` sees them only if that is the only shard.
+    pub(crate) async fn run_if_of_tables(
         &self,
         group: Option<GroupId>,
-        request: SqlRequest,
-        result: Result<SqlReply, SqlError>,
-    ) -> Result<SqlReply, SqlError> {
-        // `NotAllowed` is the error for a collection that has the name of an internal table.
-        let Err(error @ (SqlError::InvalidSql(_) | SqlError::NotAllowed(_))) = result else {
-            return result;
-        };
+        request: &SqlRequest,
+    ) -> Result<Option<SqlReply>, SqlError> {
+        if cfg!(madsim)
+            || ShardedSql::is_subquery(request)
+            || self.sql.access_of(request.clone()).await? != QueryAccess::Tables
+        {
+            return Ok(None);
+        }
         if let Some(group) = group
             && !self.is_only_shard(group).await
         {
-            return Err(error);
+            return Ok(None);
         }
-        let shards = Arc::new(ClientShards::new(self.client.sharded().await?));
-        let (namespace, names) = (Namespace::default(), ShardedSql::names_in(&request.query));
-        self.sql
-            .retry_with_tables(shards, request, error, move |name, read| {
-                layer_tables::open(&namespace, name, &names, read)
-            })
-            .await
+        let statement = SqlStatement::new(request.clone(), Bytes::new(), SqlParameters::default());
+        Ok(Some(self.run_on_tables(&statement).await?.reply))
     }
 
     async fn is_only_known_shard(&self, group: GroupId) -> bool {
@@ -216,6 +242,22 @@ impl AllShardsSql {
         let stale = ScanRequest { consistency: Consistency::Stale, ..probe() };
         self.client.scan(stale).await.is_ok() && self.is_only_known_shard(group).await
     }
+}
+
+/// Runs a query, and again if the number of shards changes meanwhile.
+async fn retry_moved<F>(run: impl Fn() -> F) -> Result<SqlReply, SqlError>
+where
+    F: Future<Output = Result<SqlReply, SqlError>>,
+{
+    for _ in 1..SQL_ATTEMPTS_MAX {
+        match run().await {
+            Err(SqlError::Read(ReadError::Moved(moved))) => {
+                tracing::debug!(%moved, "retrying a query")
+            }
+            answer => return answer,
+        }
+    }
+    run().await
 }
 
 /// Returns a cheap read.

@@ -66,6 +66,10 @@ impl NamedTable for NamedLayerTable {
         self.0.collation(column)
     }
 
+    fn has_kind_at(&self, path: &str) -> bool {
+        self.0.has_kind_at(path)
+    }
+
     fn indexes(&self) -> Vec<(String, Vec<usize>)> {
         self.0.indexes_with_ids()
     }

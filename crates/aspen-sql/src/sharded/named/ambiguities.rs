@@ -3,7 +3,7 @@
 //! The check for mixed types covers a column that is compared directly with a literal, a parameter,
 //! another column or simple arithmetic, also after one renaming with `AS`. Of a list or range, it
 //! checks the first value. With an index, it samples the entries of the other type. It does not
-//! follow other expressions, nor cover `NATURAL JOIN`, `ORDER BY`, `min` or `max`.
+//! follow other expressions, nor cover `NATURAL JOIN` or an `ORDER BY` of a position.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -13,8 +13,8 @@ use std::sync::atomic::Ordering;
 use aspen_core::SqlValue;
 
 use super::super::text::{
-    ISO_TIME, NUMBER, NUMERIC_TEXT, QueryText, SQLITE_TIME, SimpleComparison, SqlToken, TEXT,
-    is_one_of, type_flags,
+    DECIMAL_TEXT, ISO_TIME, NUMBER, NUMERIC_TEXT, QueryText, SQLITE_TIME, SimpleComparison,
+    SqlToken, TEXT, WORD, is_one_of, type_flags,
 };
 use super::ValueRange;
 use super::open_table::OpenTable;
@@ -30,6 +30,7 @@ struct ComparedColumn<'a> {
     types: u8,
     /// Whether SQLite converts a constant to text before it compares.
     has_text_affinity: bool,
+    holds_times: bool,
 }
 
 pub(super) fn find(tables: &[Arc<OpenTable>], text: &QueryText) -> Option<String> {
@@ -52,10 +53,42 @@ pub(super) fn find(tables: &[Arc<OpenTable>], text: &QueryText) -> Option<String
     if text.names.iter().any(|name| is_one_of(name, &["typeof", "json_type"])) {
         return None;
     }
+    if let Some(found) = tables.iter().find_map(|table| sorted_as_text(table, text)) {
+        return Some(found);
+    }
     let names =
         tables.iter().map(|table| table.name.as_str()).chain(["kv", "kv_raw", "kv_history"]);
     let aliases: BTreeSet<_> = names.flat_map(|name| text.aliases(name)).collect();
     comparisons.iter().find_map(|pair| mixed_types(pair, &columns, &aliases))
+}
+
+/// Refuses to sort decimals or times by their text.
+fn sorted_as_text(table: &OpenTable, text: &QueryText) -> Option<String> {
+    if let Some(path) = text.sorted.paths.iter().find(|path| table.rows.has_kind_at(path)) {
+        return Some(format!(
+            "`->>` returns `{path}` of `{}` as text, which does not compare by value; name its \
+             column, or pass the text to CAST(… AS NUMERIC) or unixepoch(…, 'subsec')",
+            table.name
+        ));
+    }
+    if text.sorted.columns.is_empty() {
+        return None;
+    }
+    let mut columns = table.columns().into_iter().zip(&table.types);
+    let ((name, _), _) = columns.find(|((name, declared), types)| {
+        types.load(Ordering::Relaxed) & DECIMAL_TEXT != 0
+            && !declared.starts_with("TEXT")
+            && text.sorted.columns.contains(&name.to_lowercase())
+            && !text.defines(name)
+    })?;
+    Some(decimals_as_text(&table.name, &name))
+}
+
+fn decimals_as_text(table: &str, name: &str) -> String {
+    format!(
+        "column `{name}` of `{table}` holds decimals as text, which does not sort by value; write \
+         CAST(\"{name}\" AS NUMERIC), which keeps 15 digits, or CAST(\"{name}\" AS TEXT)"
+    )
 }
 
 fn omitted_field(table: &OpenTable) -> Option<String> {
@@ -82,6 +115,7 @@ fn compared_columns<'a>(
             name,
             types: types.load(Ordering::Relaxed)
                 & table.rows.collation(at).map_or(!0, |_| !ISO_TIME),
+            holds_times: table.rows.collation(at).is_some_and(|(name, _)| name.ends_with("time")),
             has_text_affinity: declared.starts_with("TEXT"),
         })
         .collect()
@@ -132,8 +166,24 @@ fn mixed_types(
         && (is_constant(&pair.right, SQLITE_TIME) || column(&pair.right, SQLITE_TIME).is_some())
     {
         return Some(format!(
-            "column `{name}` of `{table}` holds times as text, but the query compares it with a time in SQLite's format; declare the field's kind, or write datetime(\"{name}\")"
+            "column `{name}` of `{table}` holds times as text, but the query compares it with a \
+             time in SQLite's format; declare the field's kind, or write datetime(\"{name}\")"
         ));
+    }
+    if let Some(ComparedColumn { table, name, .. }) =
+        column(&pair.left, !0).filter(|it| it.holds_times)
+        && is_constant(&pair.right, WORD)
+    {
+        return Some(format!(
+            "column `{name}` of `{table}` holds times, but the query compares it with other text; \
+             write a time such as '2030-01-01T12:00:00Z'"
+        ));
+    }
+    if let Some(found) = column(&pair.left, DECIMAL_TEXT).filter(|it| !it.has_text_affinity)
+        && pair.is_ordering
+        && is_constant(&pair.right, NUMERIC_TEXT)
+    {
+        return Some(decimals_as_text(found.table, &found.name));
     }
     let text_types = text_types(pair.is_ordering);
     let numbers = column(&pair.right, NUMBER);
