@@ -4,6 +4,7 @@ import json
 import sys
 import warnings
 from collections.abc import Mapping, Sequence
+from decimal import Decimal
 from typing import Any, SupportsIndex, TypeAlias
 
 from aspen_db._json import encode
@@ -31,6 +32,11 @@ def _scalar(value: Any) -> Any:
         if not -(2**63) <= value.__index__() < 2**63:
             raise InvalidError("an integer parameter must fit in 64 bits")
         return value.__index__()
+    if isinstance(value, Decimal):  # SQL shows a long one as text without an exponent or padding.
+        digits = format(value, "f")
+        value = Decimal(digits.rstrip("0") if "." in digits else digits)
+        if isinstance(json.loads(encode(value)), str):
+            return format(value, "f")
     text = encode(value)
     return text if text[0] in "[{" else _scalar(json.loads(text))
 
