@@ -195,3 +195,29 @@ async fn what_a_type_does_not_show_is_declared_or_refused() -> Result<()> {
     assert_refused(sales.count(high).await, "another variant");
     Ok(())
 }
+
+#[tokio::test]
+async fn sql_neither_rounds_decimals_nor_sorts_their_text() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let offers = db.collection::<Offer>("offers").await?;
+    let table = db.table::<Decimal, Json>("prices");
+    for price in ["9.50", "10.00", "100.25"] {
+        put(offers.raw(), price, json!({"price": price, "ends": "2030-01-01T00:00:00Z"})).await?;
+        table.put(price.parse::<Decimal>().unwrap(), &json!({"price": price})).await?;
+    }
+    let most = async |query| db.sql(query).await?.deserialize::<f64>();
+    assert_eq!(most("SELECT max(price) FROM offers").await?, [100.25]);
+    assert_eq!(most("SELECT max(key) FROM prices").await?, [100.25]);
+    assert_eq!(most("SELECT max(CAST(price AS NUMERIC)) FROM prices").await?, [100.25]);
+    assert_refused(db.sql("SELECT max(price) FROM prices").await, "decimals as text");
+    assert_refused(db.sql("SELECT key FROM prices ORDER BY price").await, "decimals as text");
+    assert_refused(db.sql("SELECT id FROM offers ORDER BY doc ->> 'price'").await, "`->>`");
+    assert_refused(db.sql("SELECT id FROM offers WHERE ends < 'soon'").await, "holds times");
+
+    let long: Decimal = "0.12345678901234567890".parse().unwrap();
+    put(offers.raw(), "long", json!({"price": long, "views": u64::MAX})).await?;
+    let rows = db.sql_with("SELECT price, views FROM offers WHERE price = ?", [long.into()]).await;
+    assert_eq!(rows?.deserialize::<(Decimal, String)>()?, [(long, u64::MAX.to_string())]);
+    assert_refused(db.sql("SELECT id FROM offers ORDER BY price").await, "decimals as text");
+    Ok(())
+}
