@@ -77,6 +77,7 @@ paths:
       operationId: expireKey
       summary: Change or remove the expiry of a key
       parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       - {$ref: '#/components/parameters/ttl_ms'}
       - {$ref: '#/components/parameters/expires_at'}
       - {$ref: '#/components/parameters/persist'}
@@ -423,6 +424,8 @@ paths:
     post:
       operationId: grantLease
       summary: Grant a lease
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -457,6 +460,8 @@ paths:
     delete:
       operationId: revokeLease
       summary: Revoke a lease, which deletes its keys or releases its lock
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       responses:
         '200':
           description: Success.
@@ -469,6 +474,8 @@ paths:
     post:
       operationId: renewLease
       summary: Renew a lease
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       responses:
         '200':
           description: Success.
@@ -515,6 +522,8 @@ paths:
       operationId: acquireLock
       summary: Acquire a lock
       description: Renew the lease to keep the lock, and revoke it to release the lock.
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: false
         content:
@@ -585,6 +594,10 @@ paths:
         in: query
         description: Read the dead letters.
         schema: {type: boolean}
+      - name: from
+        in: query
+        description: The first id of the dead letters to read.
+        schema: {type: integer, minimum: 0}
       - name: delayed
         in: query
         description: Read the messages that wait for a delay or backoff.
@@ -627,6 +640,8 @@ paths:
     delete:
       operationId: deleteQueue
       summary: Delete a queue with all its messages
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       responses:
         '200': {$ref: '#/components/responses/DeletedCount'}
         default: {$ref: '#/components/responses/Problem'}
@@ -638,6 +653,8 @@ paths:
     post:
       operationId: receiveMessage
       summary: Receive a message
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: false
         content:
@@ -702,6 +719,8 @@ paths:
     post:
       operationId: extendMessage
       summary: Reset a message's visibility timeout; 0 gives it back
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -734,6 +753,8 @@ paths:
     post:
       operationId: retryMessage
       summary: Put a dead letter back into the queue
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -756,6 +777,8 @@ paths:
     post:
       operationId: discardMessage
       summary: Delete a dead letter
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -778,6 +801,8 @@ paths:
     post:
       operationId: cancelMessage
       summary: Delete a waiting message
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -801,6 +826,7 @@ paths:
       operationId: purgeQueue
       summary: Delete the waiting and delayed messages
       parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       - name: dead
         in: query
         description: Delete the dead letters instead.
@@ -929,6 +955,7 @@ paths:
       operationId: expireRow
       summary: Change or remove the expiry of an entry
       parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       - {$ref: '#/components/parameters/ttl_ms'}
       - {$ref: '#/components/parameters/expires_at'}
       - {$ref: '#/components/parameters/persist'}
@@ -981,6 +1008,8 @@ paths:
     put:
       operationId: createCollection
       summary: Create a collection
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: false
         content:
@@ -1004,6 +1033,8 @@ paths:
     delete:
       operationId: dropCollection
       summary: Drop a collection with its documents
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       responses:
         '200':
           description: Success.
@@ -1017,6 +1048,8 @@ paths:
     patch:
       operationId: setKinds
       summary: Declare or forget the kinds of fields, and rebuild the indexes on them
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/Kinds'}}}
@@ -1119,6 +1152,8 @@ paths:
       operationId: updateDocuments
       summary: Patch all documents that match
       description: It runs in short transactions. After an error, `changed` and `stopped_at` tell how far it came.
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -1152,6 +1187,8 @@ paths:
       operationId: deleteDocuments
       summary: Delete all documents that match
       description: It runs in short transactions. After an error, `changed` and `stopped_at` tell how far it came.
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -1283,6 +1320,8 @@ paths:
     put:
       operationId: createTimeSeries
       summary: Create a collection
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: false
         content:
@@ -1305,6 +1344,8 @@ paths:
     delete:
       operationId: dropTimeSeries
       summary: Drop a collection with its points
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       responses:
         '200':
           description: Success.
@@ -1314,6 +1355,8 @@ paths:
       operationId: ingestPoints
       summary: Store points
       description: Not atomic across series. Points with a time can safely be sent again.
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: false
         content:
@@ -1341,6 +1384,8 @@ paths:
     post:
       operationId: dropSeries
       summary: Drop series with their points
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -1401,6 +1446,8 @@ paths:
     put:
       operationId: setRetention
       summary: Change how long points are kept
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -1429,6 +1476,8 @@ paths:
       operationId: expirePoints
       summary: Delete the points that are past their retention
       description: Writes do this step by step. It is safe to repeat, and finishes an interrupted run.
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       responses:
         '200':
           description: The numbers of series that had expired data, and of deleted keys.
@@ -1462,10 +1511,10 @@ paths:
                   description: Conditions on tags, such as host=a,b or host!=a.
                 from_ns:
                   $ref: '#/components/schemas/Integer'
-                  description: By default, an hour before the end.
+                  description: By default, the oldest point that is retained.
                 to_ns:
                   $ref: '#/components/schemas/Integer'
-                  description: Exclusive. Now, by default.
+                  description: Exclusive. By default, there is no end.
                 window: {type: string, description: Such as 5m or 1mo.}
                 zone: {type: string, description: 'The time zone of the windows, such as Europe/Berlin.'}
                 fill:
@@ -1528,10 +1577,10 @@ paths:
                   description: Conditions on tags, such as host=a,b or host!=a.
                 from_ns:
                   $ref: '#/components/schemas/Integer'
-                  description: By default, an hour before the end.
+                  description: By default, the oldest point that is retained.
                 to_ns:
                   $ref: '#/components/schemas/Integer'
-                  description: Exclusive. Now, by default.
+                  description: Exclusive. By default, there is no end.
                 limit: {type: integer, minimum: 1, maximum: 10000, default: 1000}
                 cursor: {$ref: '#/components/schemas/Cursor'}
               additionalProperties: false

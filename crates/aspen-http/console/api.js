@@ -49,32 +49,22 @@ export async function request(path, options = {}) {
 }
 
 /**
- * Like `request`, for stored JSON: `JSON.stringify` reproduces its large integers exactly.
+ * Like `request`, for stored JSON.
  * @param {string} path @param {Options} options
  */
 export async function requestExact(path, options) {
-  /** @param {string} _name @param {unknown} value @param {{source?: string}} [context] */
-  const reviver = (_name, value, context) =>
-    Number.isInteger(value) && !Number.isSafeInteger(value) && context?.source
-      ? Reflect.get(JSON, "rawJSON")(context.source)
-      : value;
-  return JSON.parse(await (await send(path, options)).text(), reviver);
+  return parseExact(await (await send(path, options)).text());
 }
 
 /**
- * Opens a watch. `changed` settles at the first change, or when the watch ends.
- * @param {Query} query @param {AbortSignal} signal
+ * Parses JSON so that `JSON.stringify` reproduces its numbers, such as large integers and `1.0`.
+ * @param {string} text
  */
-export async function watchOnce(query, signal) {
-  const { body } = await send("/watch", { query, signal });
-  const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
-  const read = async () => {
-    for (let text = ""; reader && !text.includes("event: change");) {
-      const { value, done } = await reader.read();
-      if (done) return;
-      text = text.slice(-16) + value;
-    }
-    await reader?.cancel();
-  };
-  return { changed: read().catch(() => {}) };
+export function parseExact(text) {
+  /** @param {string} _name @param {unknown} value @param {{source?: string}} [context] */
+  const reviver = (_name, value, context) =>
+    typeof value === "number" && JSON.stringify(value) !== context?.source
+      ? Reflect.get(JSON, "rawJSON")(context?.source)
+      : value;
+  return JSON.parse(text, reviver);
 }

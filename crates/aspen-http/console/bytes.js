@@ -28,8 +28,11 @@ export function toPlainText(bytes) {
  * @param {object} object @param {string} name @returns {Bytes}
  */
 export function bytesOf(object, name) {
-  const encoded = Reflect.get(object, `${name}_base64`);
-  return encoded === undefined ? fromText(Reflect.get(object, name) ?? "") : atob(encoded);
+  // A column of SQL can have a name that ends in `_base64`.
+  const text = Reflect.get(object, name);
+  return text === undefined
+    ? atob(Reflect.get(object, `${name}_base64`) ?? "")
+    : fromText(text ?? "");
 }
 
 /** @param {Bytes} bytes @param {string} prefix */

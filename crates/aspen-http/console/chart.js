@@ -35,14 +35,19 @@ function ticks(lines) {
   return Array.from({ length: top - bottom + 1 }, (_, index) => (top - index) * step);
 }
 
-/** Breaks a line where points are missing, judged by their usual distance. @param {Point[]} points */
-export function withGaps(points) {
+/**
+ * Breaks a line where points are missing, judged by their usual distance, and ends it.
+ * @param {Point[]} points @param {number} width The least distance.
+ * @returns {Point[]}
+ */
+export function withGaps(points, width) {
   const distances = points.slice(1).map(([time], index) => time - points[index][0]);
-  const usual = distances.toSorted((a, b) => a - b)[(distances.length - 1) >> 1];
+  const usual = distances.toSorted((a, b) => a - b)[(distances.length - 1) >> 1] ?? width;
   /** @type {(point: Point, index: number) => Point[]} */
   const beforeGap = (point, index) =>
     distances[index] > GAP_DISTANCES * usual ? [point, [point[0] + usual, null]] : [point];
-  return points.flatMap(beforeGap);
+  const [last] = points[points.length - 1];
+  return [...points.flatMap(beforeGap), [last + GAP_DISTANCES * usual, null]];
 }
 
 /** @param {Point[]} points @param {(time: number, value: number) => string} place */

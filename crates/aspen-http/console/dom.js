@@ -153,6 +153,12 @@ export function prose(text) {
   return parts.map((part, index) => (index % 2 ? el("code", {}, part) : part));
 }
 
+/** Says why a view has no buttons that write. @param {{rights: string}} ticket */
+export function readOnlyNotice({ rights }) {
+  const text = "This ticket has only read rights, so nothing can be changed here.";
+  return rights === "read" ? [el("p", { class: "muted" }, text)] : [];
+}
+
 /** @param {unknown} error */
 export function failure(error) {
   const message = error instanceof Error ? error.message : String(error);

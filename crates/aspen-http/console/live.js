@@ -1,6 +1,5 @@
 // Regions that load data and say how current it is.
 
-import { watchOnce } from "./api.js";
 import { el, failure, fill } from "./dom.js";
 import { clock } from "./format.js";
 
@@ -8,9 +7,6 @@ import { clock } from "./format.js";
 
 /** With a node down, a healthy cluster's status takes up to 4.5 s. */
 const PATIENCE_MS = 5000;
-
-/** Limits the reloads of keys that change all the time. */
-const PAUSE_MS = 400;
 
 /** @param {number} ms */
 function sleep(ms) {
@@ -66,34 +62,27 @@ class Region {
 }
 
 /**
- * Reloads a region until the signal aborts: periodically, and when the keys in `watch` change.
- * @param {{signal: AbortSignal, everyMs: number, patienceMs?: number,
- *   watch?: import("./api.js").Query}} options
+ * Reloads a region periodically until the signal aborts. Watches would use up the six connections
+ * that all of a browser's tabs share.
+ * @param {{signal: AbortSignal, everyMs: number, patienceMs?: number}} options
  * @param {() => Promise<Content>} load
  */
-export function live({ signal, everyMs, patienceMs = PATIENCE_MS, watch }, load) {
+export function live({ signal, everyMs, patienceMs = PATIENCE_MS }, load) {
   const region = new Region();
-  /** @param {AbortSignal} round */
-  const reload = async (round) => {
+  const reload = async () => {
     const overdue = setTimeout(() => region.markStale(), patienceMs);
     try {
-      // The watch starts first, so that it reports every change that the load misses.
-      const watched = watch && (await watchOnce(watch, round));
       region.show(await load());
-      return watched ? [watched.changed] : [];
     } catch (error) {
       region.markStale(error);
-      return [];
     } finally {
       clearTimeout(overdue);
     }
   };
   const run = async () => {
     while (!signal.aborted) {
-      const round = new AbortController();
-      const changes = await reload(AbortSignal.any([signal, round.signal]));
-      await Promise.all([sleep(PAUSE_MS), Promise.race([sleep(everyMs), ...changes])]);
-      round.abort();
+      await reload();
+      await sleep(everyMs);
       if (document.hidden) await visible(signal);
       // The tab was hidden, or the computer asleep.
       if (Date.now() - region.loadedAt > everyMs + patienceMs) region.markStale();

@@ -1,11 +1,29 @@
 // One page of a list that has cursors.
 
+import { Problem } from "./api.js";
 import { button, card, el } from "./dom.js";
 import { plural } from "./format.js";
 import { navigate } from "./route.js";
 
 export const PAGE_SIZE = 50;
 export const FIRST_PAGE = { cursor: undefined, skipped: undefined };
+
+/**
+ * Loads the current page. If its cursor has expired, it pages there from the start.
+ * @template {{cursor: string | null}} Page
+ * @param {import("./route.js").Parameters} params @param {(cursor?: string) => Promise<Page>} load
+ */
+export async function currentPage(params, load) {
+  try {
+    return await load(params.cursor);
+  } catch (error) {
+    if (!(error instanceof Problem && error.code === "compacted")) throw error;
+  }
+  let page = await load();
+  for (let skipped = 0; skipped < Number(params.skipped) && page.cursor; skipped += PAGE_SIZE)
+    page = await load(page.cursor);
+  return page;
+}
 
 /**
  * The heading gives a total only on the last page, where it is known.

@@ -30,3 +30,14 @@ export function navigate(changes) {
 export function remember(changes) {
   history.replaceState(null, "", link(changes));
 }
+
+/**
+ * Returns the name that a link asks for, or else the first.
+ * @param {string} noun @param {string[]} names @param {string | undefined} wanted
+ */
+export function chosenName(noun, names, wanted) {
+  if (wanted === undefined || names.includes(wanted)) return wanted ?? names[0];
+  throw new Error(
+    `there is no ${noun} \`${wanted}\`. Choose this view in the menu to see the others.`,
+  );
+}

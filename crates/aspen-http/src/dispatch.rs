@@ -84,7 +84,7 @@ fn without_ticket(server: &Server, request: &Request) -> Result<Reply> {
 
 async fn call(server: Arc<Server>, route: &'static Route, request: Request) -> Result<Reply> {
     let (head, body) = request.into_parts();
-    let has_key = route.accepts_idempotency_key() && head.headers.contains_key(idempotency::HEADER);
+    let has_key = route.writes() && head.headers.contains_key(idempotency::HEADER);
     let caller = authenticate(&server, &head.headers).await?;
     let mut call = Call::new(server.clone(), caller, route, head, body)?;
     let handling = async move {
@@ -110,12 +110,15 @@ async fn handle(call: &mut Call, route: &Route) -> Result<Reply> {
         }
         _ => None,
     };
-    if route.accepts_idempotency_key() {
+    if route.writes() {
         call.idempotency = Box::pin(idempotency::Idempotency::of_request(call)).await?;
     }
-    let reply = match ((route.handler)(call).await, &call.idempotency) {
-        (Err(problem), Some(idempotency)) => Box::pin(idempotency.settle(problem)).await,
-        (reply, _) => reply,
+    let reply = match call.idempotency.take_if(|_| !route.is_one_commit()) {
+        Some(idempotency) => Box::pin(idempotency.run_in_steps((route.handler)(call))).await,
+        None => match ((route.handler)(call).await, &call.idempotency) {
+            (Err(problem), Some(idempotency)) => Box::pin(idempotency.settle(problem)).await,
+            (reply, _) => reply,
+        },
     };
     if let Some(snapshot) = &call.snapshot {
         snapshot.check_expiry()?;

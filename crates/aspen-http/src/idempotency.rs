@@ -5,7 +5,8 @@
 //! The write then stays a single-shard commit, and that record's revision is its ETag.
 //!
 //! Invariant: a response record is created only if it is absent, and in the same commit as the
-//! write. A refusal is recorded too, which fences any attempt that is still in flight.
+//! write. A refusal is recorded too, which fences any attempt that is still in flight. A request
+//! with several commits creates the record before the first of them, and completes it afterwards.
 
 mod answer;
 mod records;
@@ -104,10 +105,10 @@ pub(crate) fn run<'a: 'f, 'f>(
 pub(crate) fn finish(route: &Route, reply: Result<Reply>) -> Reply {
     match reply {
         // This attempt has failed, but another one may have been applied.
-        Err(problem) if route.accepts_idempotency_key() && problem.is_transient() => {
+        Err(problem) if route.writes() && problem.is_transient() => {
             Reply::from(problem.uncertain(true)).with_header(RETRY_AFTER, "1")
         }
-        Err(problem) if route.accepts_idempotency_key() => problem.into(),
+        Err(problem) if route.writes() => problem.into(),
         Ok(reply) if reply.has_header(STATUS_HEADER) => reply,
         reply => reply.unwrap_or_else(Reply::from).with_header(STATUS_HEADER, "ignored"),
     }
@@ -169,11 +170,39 @@ impl Idempotency {
         outcome.results.pop();
         let answer = Answer::from(Http.outcome(&outcome));
         let put = self.put_response(key, &answer).map_err(|problem| problem.uncertain(true))?;
-        let complete = aspen_core::Transaction { success: vec![put], ..Default::default() };
-        if let Err(error) = client.write(WriteCommand::Transaction(complete)).await {
-            tracing::debug!(%error, "cannot record the results of a transaction");
-        }
+        self.complete(put).await;
         Ok(answer.into_reply(outcome.revision).with_header(STATUS_HEADER, "new"))
+    }
+
+    /// Runs a handler that may commit several times, unless another attempt has begun to.
+    pub(crate) async fn run_in_steps(
+        &self,
+        handler: BoxFuture<'_, Result<Reply>>,
+    ) -> Result<Reply> {
+        let (client, key, begun) = (&self.caller.client, self.claim(&[]).await?, Answer::begun());
+        if create(client, key, self.put_response(key, &begun)?).await?.is_some() {
+            return self.replay_or_record(None).await;
+        }
+        let reply = match handler.await {
+            Err(problem) if problem.is_transient() && !problem.may_have_applied => {
+                self.complete(Operation::Delete { key: key.clone() }).await;
+                return Err(problem);
+            }
+            reply => reply.unwrap_or_else(Reply::from),
+        };
+        // A response that is too large leaves the outcome unknown to later attempts.
+        if let Ok(put) = self.put_response(key, &Answer::from(&reply)) {
+            self.complete(put).await;
+        }
+        Ok(reply.with_header(STATUS_HEADER, "new"))
+    }
+
+    /// Changes a record that awaits its results.
+    async fn complete(&self, change: Operation) {
+        let complete = aspen_core::Transaction { success: vec![change], ..Default::default() };
+        if let Err(error) = self.caller.client.write(WriteCommand::Transaction(complete)).await {
+            tracing::debug!(%error, "cannot record the results of a request");
+        }
     }
 
     /// Handles a failed attempt: returns the recorded response, or else records this one.
@@ -181,7 +210,7 @@ impl Idempotency {
         if problem.is_transient() || problem.code == Code::KeyReused {
             return Err(problem);
         }
-        match self.replay_or_record(problem.clone().into()).await {
+        match self.replay_or_record(Some(problem.clone().into())).await {
             // Without the right to write records, no attempt can commit.
             Err(failure) if failure.code == Code::Denied => Err(problem),
             Err(failure) if failure.code != Code::KeyReused => Err(failure.uncertain(true)),
@@ -189,15 +218,21 @@ impl Idempotency {
         }
     }
 
-    async fn replay_or_record(&self, refusal: Answer) -> Result<Reply> {
+    async fn replay_or_record(&self, refusal: Option<Answer>) -> Result<Reply> {
         let (client, key, mut polls) = (&self.caller.client, self.claim(&[]).await?, 0);
         loop {
-            let stored = match client.get(key.clone()).await? {
-                None => create(client, key, self.put_response(key, &refusal)?).await?,
-                stored => stored,
-            };
-            let Some(stored) = stored else {
-                return Ok(refusal.into_reply(Revision::ZERO).with_header(STATUS_HEADER, "new"));
+            let stored = match (client.get(key.clone()).await?, &refusal) {
+                (Some(stored), _) => stored,
+                (None, None) => return Err(Code::Unavailable.because("another attempt has failed")),
+                (None, Some(refusal)) => {
+                    match create(client, key, self.put_response(key, refusal)?).await? {
+                        Some(stored) => stored,
+                        None => {
+                            let reply = refusal.clone().into_reply(Revision::ZERO);
+                            return Ok(reply.with_header(STATUS_HEADER, "new"));
+                        }
+                    }
+                }
             };
             let answer: Answer = self.caller.records.open(key, &stored.value)?;
             if !answer.awaits_results || polls == RESULT_POLLS {

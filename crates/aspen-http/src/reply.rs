@@ -66,6 +66,12 @@ impl Reply {
         self.0.headers().contains_key(name)
     }
 
+    /// The body of a stream is empty.
+    pub(crate) fn status_and_body(&self) -> (StatusCode, &[u8]) {
+        let body = if let Content::Complete(bytes) = self.0.body() { &bytes[..] } else { &[] };
+        (self.0.status(), body)
+    }
+
     /// Counts the body against the memory limit until it has been sent.
     pub(crate) fn held_in(mut self, memory: &Limit) -> Result<Self> {
         if let Content::Complete(bytes) = self.0.body_mut() {

@@ -58,8 +58,9 @@ impl Route {
         self.method != MethodFilter::GET && self.kind != Kind::Query
     }
 
-    pub(crate) fn accepts_idempotency_key(&self) -> bool {
-        self.writes() && matches!(self.kind, Kind::Key | Kind::Commit)
+    /// Returns whether the handler records its response in the commit of its write.
+    pub(crate) fn is_one_commit(&self) -> bool {
+        matches!(self.kind, Kind::Key | Kind::Commit)
     }
 
     /// Refuses headers that change the meaning of a request, and that the route would ignore.
@@ -142,7 +143,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     POST "/locks/{name}" "namespace" => Wait locks::acquire;
 
     GET "/queues" "namespace" => Query queues::list;
-    GET "/queues/{name}" "namespace limit dead delayed" => Query queues::peek;
+    GET "/queues/{name}" "namespace limit dead delayed from" => Query queues::peek;
     POST "/queues/{name}" "namespace delay_ms" => Commit queues::send;
     POST "/queues/{name}/receive" "namespace" => Wait queues::receive;
     POST "/queues/{name}/ack" "namespace" => Commit queues::ack;

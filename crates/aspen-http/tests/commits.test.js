@@ -164,8 +164,28 @@ test("each route applies a repeated write once", async () => {
   const [sent, message] = [await repeat("POST queues/once", "job"), await receive("once")];
   assert.deepEqual([message.id, await receive("once")], [sent.id, null]);
   assert.equal((await repeat("POST queues/once/ack", { receipt: message.receipt })).status, 200);
-  const lease = await api.fetch("POST leases", { ttl_ms: 1000 }, newKey());
-  assert.equal(lease.headers.get("idempotency-status"), "ignored");
+});
+
+test("a request with several commits is applied once", async () => {
+  assert.equal((await repeat("POST leases", { ttl_ms: 1000 })).status, 200);
+  await repeat("PUT timeseries/shop", {});
+  await repeat("POST timeseries/shop", { points: [{ metric: "sales", value: 5 }] });
+  const { groups } = await api.ok("POST timeseries/shop/query", {
+    metric: "sales",
+    aggregate: ["sum"],
+  });
+  assert.deepEqual(
+    groups[0].windows.map(({ sum }) => sum),
+    [5],
+  );
+
+  await api.ok("PUT collections/carts", {});
+  await api.ok("PUT collections/carts/documents/1", { open: true, items: [] });
+  const patch = [{ op: "add", path: "/items/-", value: "voucher" }];
+  await repeat("POST collections/carts/update", { filter: "open = true", patch });
+  const { document } = await api.ok("GET collections/carts/documents/1");
+  assert.deepEqual(document.items, ["voucher"]);
+  assert.equal((await repeat("DELETE collections/carts")).status, 200);
 });
 
 test("a refusal is final, and a key belongs to one request and ticket", async () => {

@@ -216,6 +216,9 @@ test("tables and documents are paged, and their keys carry a warning", async (t)
     await go(view);
     await see("k000", `1–50 of more than 50 ${noun}`);
     assert.deepEqual(await audit(page), []);
+    await api.putAll(numbered("newer", 40));
+    const { rows } = await api.ok("POST sql", { query: "SELECT shard, revision FROM kv_state" });
+    await cluster.aspen(`compact ${rows.map(({ shard, revision }) => `${shard}:${revision}`)}`);
     await press("Next page");
     await see("k059", `51–60 of 60 ${noun}`);
   }
@@ -235,10 +238,95 @@ test("a dead letter is retried", async (t) => {
   for (let other = 0; other < 10; other++) await call("", "another job");
   for (let message = await receive(); message; message = await receive())
     await call("/extend", { receipt: message.receipt, visibility_ms: 0 });
-  const { press, see } = await open(t, "Queues", ["--namespace", "d/"]);
-  await see("Dead letters in jobs (first 10 of 11)");
-  await press(`Retry message ${id}`);
+  const { page, go, see } = await open(t, "Queues", ["--namespace", "d/"]);
+  await see("Dead letters in jobs (10 of 11)");
+  await go("Next page");
+  await see("Dead letters in jobs (1 of 11)");
+  await go("First page");
+  await page.getByRole("button", { name: `Retry message ${id}`, exact: true }).dblclick();
   await see("failing job", "Next in jobs");
+  await see(`Message ${id} is back in the queue.`);
+  await page.evaluate(() => location.assign("#queues?name=absent"));
+  await see("There is no queue");
+});
+
+test("values are shown as the command line shows them", async (t) => {
+  await api.ok("PUT collections/wide?namespace=v/");
+  const fields = [..."abcdefghij"].map((name) => `"${name}": 1.0`).join();
+  await api.ok(
+    "PUT collections/wide/documents/9007199254740993?namespace=v/",
+    `{"id": 9007199254740993, ${fields}, "last": "tail"}`,
+  );
+  const { page, go, press, control, enter, see } = await open(t, "Documents", [
+    "--namespace",
+    "v/",
+  ]);
+  await see(/^1\.0$/, "1 document");
+  await see("Not shown: 3 fields");
+  await enter("Filter", 'last = "tail"');
+  await see('"tail"', "1 document");
+  await go("SQL");
+  await control("Query").fill("SELECT 37 / :d, 'cat.png' AS image, 'aGVsbG8=' AS image_base64");
+  await control("Parameters").fill('{"d": 2.0}');
+  await press("Run");
+  await page.getByRole("cell").first().waitFor();
+  assert.deepEqual(await page.getByRole("cell").allInnerTexts(), ["18.5", "cat.png", "aGVsbG8="]);
+});
+
+test("a key's versions, line ends, lost replies and size errors, in four tabs", async (t) => {
+  for (let version = 1; version <= 15; version++) await api.ok("PUT kv/note", `line\r\n${version}`);
+  const { page, press, control, see } = await open(t, "Keys");
+  await press("note");
+  await see("line 15", "Key");
+  await see("Not shown: 5 older versions");
+  for (let tab = 0; tab < 3; tab++) {
+    const [other] = await Promise.all([
+      page.waitForEvent("popup"),
+      page.evaluate(() => void window.open(location.href)),
+    ]);
+    await other.getByText("Not shown: 5 older versions").waitFor();
+  }
+  await press("Edit");
+  await control("Value").fill("x".repeat(1_100_000));
+  await press("Save");
+  await see(/^Value: /);
+  await control("Value").fill("saved");
+  const loseReply = (route) => route.fetch().then(() => route.abort());
+  await page.route(/\/txn\?$/, loseReply, { times: 1 });
+  await press("Save");
+  await see("The write may have happened");
+  await press("Save");
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  await see("saved", "Key");
+});
+
+test("plots of a series that has ended, of a rate, and of roll-ups", async (t) => {
+  const [now, day] = [Date.now(), 86_400_000];
+  const series = (metric, count, last, distance) =>
+    Array.from({ length: count }, (_, age) => ({
+      metric,
+      time_ns: `${last - age * distance}000000`,
+      value: count - age,
+    }));
+  const path = "timeseries/plots?namespace=s/";
+  await api.ok(`PUT ${path}`, { rollups: ["1d"] });
+  const points = [
+    ...series("ended", 5, now - 3_000_000, 15_000),
+    ...series("counter", 200, now, 15_000),
+    ...series("daily", 29, now, day),
+  ];
+  await api.ok(`POST ${path}`, { points });
+  await api.ok("PUT timeseries/plots/retention?namespace=s/", { retain: "3d" });
+  const { page, see } = await open(t, "Time series", ["--namespace", "s/"]);
+  const plot = async (query, title) => {
+    await page.evaluate((query) => location.assign(`#series?${query}`), query);
+    await see(title);
+    return (await page.locator("path.line").getAttribute("d")).match(/[ML]/g).length;
+  };
+  assert.equal(await plot("metric=ended&span=Last+hour", "ended: avg"), 5);
+  await see("ended–");
+  assert((await plot("metric=counter&span=Last+hour&aggregate=rate", "counter: rate")) >= 199);
+  assert.equal(await plot("metric=daily&span=Last+30+days", "daily: avg"), 29);
 });
 
 test("a scoped ticket with read rights", async (t) => {
@@ -252,6 +340,7 @@ test("a scoped ticket with read rights", async (t) => {
   await enter("Namespace", "app/");
   await press("own");
   await see("visible", "Key");
+  await see("only read rights");
   assert.equal(await page.getByRole("button", { name: /Edit|Delete|New/ }).count(), 0);
   await go("Queues");
   await see("No queued messages");

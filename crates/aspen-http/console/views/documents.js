@@ -14,10 +14,10 @@ import {
   table,
   viewer,
 } from "../dom.js";
-import { shortened } from "../format.js";
+import { plural, shortened } from "../format.js";
 import { once } from "../live.js";
-import { FIRST_PAGE, PAGE_SIZE, pageCard } from "../pages.js";
-import { navigate } from "../route.js";
+import { currentPage, FIRST_PAGE, PAGE_SIZE, pageCard } from "../pages.js";
+import { chosenName, navigate } from "../route.js";
 
 /** @typedef {{id: string, document: Record<string, unknown>}} Found */
 
@@ -34,7 +34,7 @@ export async function documentsView({ namespace, params, signal }) {
       empty("No collections yet", "A collection holds JSON documents and their indexes.", example),
     ];
   }
-  const name = collections.find((name) => name === params.name) ?? collections[0];
+  const name = chosenName("collection", collections, params.name);
   const filter = input(params.filter ?? "", 'state = "open" and total >= 10');
   const order = input(params.order ?? "", "total:desc");
   const toolbar = form(
@@ -55,7 +55,9 @@ export async function documentsView({ namespace, params, signal }) {
   const body = { filter: filter.value.trim() || undefined, order_by, limit: PAGE_SIZE };
   const result = once(async () => {
     const [page, plan] = await Promise.all([
-      requestExact(`${path}/find`, { ...options, body: { ...body, cursor: params.cursor } }),
+      currentPage(params, (cursor) =>
+        requestExact(`${path}/find`, { ...options, body: { ...body, cursor } }),
+      ),
       request(`${path}/explain`, { ...options, body }),
     ]);
     const access = plan.access.scan ? badge("note", "full scan") : badge("good", "uses an index");
@@ -74,10 +76,17 @@ export async function documentsView({ namespace, params, signal }) {
 function results({ documents, cursor }, params) {
   if (!documents.length)
     return empty("No matching documents", "Strings in a filter need double quotes.");
-  const repeatsId = documents.every(({ id, document }) => `${document.id ?? id}` === id);
-  const names = [...new Set(documents.flatMap(({ document }) => Object.keys(document)))]
-    .filter((name) => name !== "id" || !repeatsId)
-    .slice(0, COLUMNS_MAX);
+  const repeatsId = documents.every(({ id, document }) =>
+    [undefined, id].includes(
+      typeof document.id === "string" ? document.id : JSON.stringify(document.id),
+    ),
+  );
+  const queried = `${params.filter ?? ""} ${params.order ?? ""}`.split(/[^\p{L}\p{N}_]+/u);
+  const fields = [...new Set(documents.flatMap(({ document }) => Object.keys(document)))].filter(
+    (name) => name !== "id" || !repeatsId,
+  );
+  const names = fields.filter((name, index) => index < COLUMNS_MAX || queried.includes(name));
+  const omitted = fields.length - names.length;
   const rows = documents.map(({ id, document }) => [
     button(
       id,
@@ -90,6 +99,8 @@ function results({ documents, cursor }, params) {
         el("code", {}, shortened(JSON.stringify(document[name]), 80)),
     ),
   ]);
-  const content = table(["@id", ...names], rows);
+  const advice = `Not shown: ${plural(omitted, "field")}. Select an id to see its whole document.`;
+  const notice = omitted > 0 && el("p", { class: "muted" }, advice);
+  const content = el("div", { class: "stack" }, table(["@id", ...names], rows), notice);
   return pageCard("document", params, { count: documents.length, cursor }, content);
 }

@@ -19,7 +19,7 @@ const VERSIONS_MAX = 10;
 
 /** @param {Bytes} key @param {boolean} etcd @param {boolean} isWritable @param {AbortSignal} signal */
 export function keyDetail(key, etcd, isWritable, signal) {
-  return live({ signal, everyMs: 4000, watch: { key, etcd } }, async () => {
+  return live({ signal, everyMs: 1000 }, async () => {
     /** @type {History} */
     const { versions, remaining_ms } = await request("/history", {
       query: { key, etcd, limit: VERSIONS_MAX },
@@ -56,7 +56,7 @@ export function keyDetail(key, etcd, isWritable, signal) {
 /** @param {Entry} entry */
 function valueBlock(entry) {
   const value = bytesOf(entry, "value");
-  const text = toPlainText(value);
+  const text = toPlainText(value.replaceAll("\r\n", "\n"));
   return el(
     "pre",
     { class: "scroll", "data-id": "value" },
@@ -93,5 +93,10 @@ function history(current, earlier) {
     entry.mod_revision,
     el("code", {}, entry.number ?? shortened(escaped(bytesOf(entry, "value")))),
   ]);
-  return table(["Version", "Revision", "Value"], rows);
+  const older = Number(earlier.at(-1)?.version) - 1;
+  const advice = `Not shown: ${plural(older, "older version")}. SQL's kv_history has those that are kept.`;
+  return [
+    table(["Version", "Revision", "Value"], rows),
+    older > 0 && el("p", { class: "muted" }, advice),
+  ];
 }

@@ -29,21 +29,29 @@ function layerWarning(key) {
   return [el("p", { class: "notice warning", role: "alert" }, title, risk)];
 }
 
-/** @param {Bytes} key @param {string} revision @param {Record<string, object>} operations */
-async function writeIf(key, revision, operations) {
+/**
+ * Writes a value, or deletes the key if it is null.
+ * @param {Bytes} key @param {string} revision @param {Bytes | null} value
+ */
+async function writeIf(key, revision, value) {
   const key_base64 = btoa(key);
   const compare = [{ key_base64, target: "mod_revision", value: revision }];
-  const steps = Object.entries(operations).map(([name, fields]) => ({
-    [name]: { key_base64, ...fields },
-  }));
+  const content = { key_base64, value_base64: btoa(value ?? "") };
+  // An edit empties the value and fills it again. A put would remove the key's expiry or lease.
+  const edit = [{ bit_and: { key_base64, value: "" } }, { append: content }];
+  const write = revision === "0" ? [{ put: content }] : edit;
   // biome-ignore lint/suspicious/noThenProperty: the API names this field
-  const body = { compare, then: steps };
+  const body = { compare, then: value === null ? [{ delete: { key_base64 } }] : write };
   const { succeeded } = await request("/txn", { body }).catch((error) => {
-    throw error instanceof Problem
-      ? error
-      : new Error(`${error.message} The write may have happened.`);
+    // The user has seen the dialog's fields, and not those of the request.
+    const message = error.message.replace(/^\w+\[\d+\](?:\.\w+)*\.(key|value)\w*:/, "$1:");
+    throw new Error(error instanceof Problem ? message : `${message} The write may have happened.`);
   });
-  if (!succeeded) throw new Error(revision === "0" ? "This key already exists." : CHANGED);
+  if (succeeded) return;
+  // An earlier attempt may have lost only its reply.
+  const [current] = (await request("/history", { query: { key, limit: 1 } })).versions;
+  if ((current ? bytesOf(current, "value") : null) === value) return;
+  throw new Error(revision === "0" ? "This key already exists." : CHANGED);
 }
 
 /** @param {string} title @param {string} verb @param {Node[]} content @param {() => Promise<void>} act */
@@ -78,7 +86,7 @@ export function createKey(prefix, onCreated) {
   name.required = true;
   ask("New key", "Create", [field("Key", name), field("Value", value)], async () => {
     const key = unescaped(name.value);
-    await writeIf(key, "0", { put: { value: value.value } });
+    await writeIf(key, "0", fromText(value.value));
     onCreated(key);
   });
   name.selectionStart = name.value.length;
@@ -92,9 +100,7 @@ export function editKey(entry) {
   const label = text === null ? "Value, with bytes as \\xff" : "Value";
   const content = [el("code", {}, escaped(key)), ...layerWarning(key), field(label, value)];
   ask("Edit value", "Save", content, async () => {
-    const value_base64 = btoa((text === null ? unescaped : fromText)(value.value));
-    // Empties the value and fills it again. A put would remove the key's expiry or lease.
-    await writeIf(key, entry.mod_revision, { bit_and: { value: "" }, append: { value_base64 } });
+    await writeIf(key, entry.mod_revision, (text === null ? unescaped : fromText)(value.value));
   });
 }
 
@@ -106,6 +112,6 @@ export function deleteKey(entry) {
     "Delete this key?",
     "Delete",
     [el("pre", {}, escaped(key)), ...layerWarning(key), warning],
-    () => writeIf(key, entry.mod_revision, { delete: {} }),
+    () => writeIf(key, entry.mod_revision, null),
   );
 }

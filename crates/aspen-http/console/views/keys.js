@@ -2,7 +2,7 @@
 
 import { request } from "../api.js";
 import { bytesOf, escaped, unescaped } from "../bytes.js";
-import { button, el, empty, field, form, input, select } from "../dom.js";
+import { button, el, empty, field, form, input, readOnlyNotice, select } from "../dom.js";
 import { shortened } from "../format.js";
 import { live } from "../live.js";
 import { link, navigate, remember } from "../route.js";
@@ -47,7 +47,7 @@ export function keysView({ ticket, namespace, params, signal }) {
       keyDetail(key, etcd, isWritable, AbortSignal.any([signal, selection.signal])),
     );
   };
-  const list = live({ signal, everyMs: 4000, watch: { prefix, etcd } }, async () =>
+  const list = live({ signal, everyMs: 1000 }, async () =>
     listing(await loadPage({ prefix, from: params.from, etcd }, signal), prefix, selected, choose),
   );
   if (selected) choose(selected);
@@ -70,7 +70,7 @@ export function keysView({ ticket, namespace, params, signal }) {
     breadcrumbs(prefix),
     list,
   );
-  return [toolbar, el("div", { class: "split" }, browser, detail)];
+  return [toolbar, ...readOnlyNotice(ticket), el("div", { class: "split" }, browser, detail)];
 }
 
 /**

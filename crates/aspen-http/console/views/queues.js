@@ -2,17 +2,33 @@
 
 import { request } from "../api.js";
 import { bytesOf, escaped, percentEncoded } from "../bytes.js";
-import { badge, button, card, el, empty, failure, fill, table, viewer } from "../dom.js";
+import {
+  badge,
+  button,
+  card,
+  el,
+  empty,
+  failure,
+  fill,
+  readOnlyNotice,
+  table,
+  viewer,
+} from "../dom.js";
 import { duration, plural, shortened } from "../format.js";
 import { live } from "../live.js";
-import { link } from "../route.js";
+import { chosenName, link } from "../route.js";
 
 /** @typedef {{ready: number, delayed: number, in_flight: number, dead: number}} Queue */
 /** @typedef {{id: string | null, attempts: number, age_s?: number | null, reason?: string}} Message */
 
+const DEAD_LETTERS_PAGE = 10;
+const RELOAD_MS = 2000;
+
 /** @param {import("../main.js").Context} context */
 export function queuesView({ ticket, namespace, params, signal }) {
-  const status = el("div");
+  const status = el("div", { class: "pinned" });
+  /** The dead letters that were retried since the last reload. */
+  const retried = new Set();
   /** @param {string} name @param {Message} message */
   const retryButton = (name, { id }) => {
     const done = el(
@@ -20,11 +36,21 @@ export function queuesView({ ticket, namespace, params, signal }) {
       { class: "notice", role: "status" },
       `Message ${id} is back in the queue.`,
     );
-    const retry = () =>
-      request(`/queues/${percentEncoded(name)}/retry`, { query: { namespace }, body: { id } }).then(
-        () => fill(status, done),
-        (error) => fill(status, failure(error)),
-      );
+    const retry = async () => {
+      if (retried.has(id)) return;
+      retried.add(id);
+      try {
+        await request(`/queues/${percentEncoded(name)}/retry`, {
+          query: { namespace },
+          body: { id },
+        });
+        fill(status, done);
+        setTimeout(() => retried.delete(id), RELOAD_MS);
+      } catch (error) {
+        retried.delete(id);
+        fill(status, failure(error));
+      }
+    };
     const control = button("Retry", retry, "link");
     control.ariaLabel = control.dataset.id = `Retry message ${id}`;
     return control;
@@ -32,6 +58,8 @@ export function queuesView({ ticket, namespace, params, signal }) {
   const load = async () => {
     /** @type {{queues: Queue[]}} */
     const { queues } = await request("/queues", { query: { namespace }, signal });
+    const names = queues.map((queue) => bytesOf(queue, "name"));
+    const name = chosenName("queue with messages named", names, params.name);
     if (!queues.length) {
       return empty(
         "No queued messages",
@@ -39,30 +67,37 @@ export function queuesView({ ticket, namespace, params, signal }) {
         "aspen queue send jobs hello",
       );
     }
-    const chosen = queues.find((queue) => bytesOf(queue, "name") === params.name) ?? queues[0];
-    const name = bytesOf(chosen, "name");
+    const chosen = queues[names.indexOf(name)];
     const [ready, dead] = await Promise.all(
-      [false, true].map((dead) =>
-        request(`/queues/${percentEncoded(name)}`, { query: { namespace, dead }, signal }),
+      [{}, { dead: true, from: params.from, limit: DEAD_LETTERS_PAGE + 1 }].map((query) =>
+        request(`/queues/${percentEncoded(name)}`, { query: { namespace, ...query }, signal }),
       ),
     );
     const rows = queues.map((queue) => queueRow(queue, queue === chosen));
     const retry = ticket.rights === "read" ? undefined : retryButton.bind(null, name);
-    const shown = dead.messages.length;
-    const part = shown < chosen.dead ? ` (first ${shown} of ${chosen.dead})` : "";
-    const lists = [
-      messageCard(`Next in ${escaped(name)}`, "Age", ready.messages),
-      messageCard(`Dead letters in ${escaped(name)}${part}`, "Attempts", dead.messages, retry),
-    ];
+    const [next] = dead.messages.splice(DEAD_LETTERS_PAGE);
+    /** @param {string} title @param {Message[]} shown @param {number} all */
+    const titled = (title, shown, all) =>
+      `${title} ${escaped(name)}${shown.length < all ? ` (${shown.length} of ${all})` : ""}`;
+    const letters = messageCard(
+      titled("Dead letters in", dead.messages, chosen.dead),
+      "Attempts",
+      dead.messages,
+      retry,
+    );
+    if (params.from)
+      letters.append(el("a", { href: link({ from: undefined }) }, "First page"), " ");
+    if (next) letters.append(el("a", { href: link({ name, from: next.id }) }, "Next page"));
     return [
       card(
         plural(queues.length, "queue"),
         table(["Queue", "Ready", "Delayed", "In flight", "Dead letters"], rows),
       ),
-      ...lists,
+      messageCard(titled("Next in", ready.messages, chosen.ready), "Age", ready.messages),
+      letters,
     ];
   };
-  return [live({ signal, everyMs: 2000 }, load), status];
+  return [status, ...readOnlyNotice(ticket), live({ signal, everyMs: RELOAD_MS }, load)];
 }
 
 /** @param {Queue} queue @param {boolean} isChosen */
@@ -70,7 +105,7 @@ function queueRow(queue, isChosen) {
   const name = bytesOf(queue, "name");
   const title = el(
     "a",
-    { href: link({ name }), "data-id": name, "aria-current": isChosen },
+    { href: link({ name, from: undefined }), "data-id": name, "aria-current": isChosen },
     escaped(name),
   );
   return [

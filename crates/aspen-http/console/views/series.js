@@ -5,7 +5,7 @@ import { chart, LINES_MAX, withGaps } from "../chart.js";
 import { card, el, empty, field, form, input, select } from "../dom.js";
 import { duration } from "../format.js";
 import { live } from "../live.js";
-import { navigate } from "../route.js";
+import { chosenName, navigate } from "../route.js";
 
 /** @typedef {{tags: Record<string, string>, windows: Record<string, string | number | null>[]}} Group */
 /** @typedef {(body: object) => Promise<Group[]>} Ask */
@@ -45,6 +45,7 @@ export async function seriesView({ namespace, params, signal }) {
   /** @param {string} name @param {string[]} choices */
   const choice = (name, choices) =>
     select(choices, params[name] ?? "", (value) => navigate({ [name]: value }));
+  chosenName("time series", collections, params.name);
   const collection = choice("name", collections);
   const path = `/timeseries/${encodeURIComponent(collection.value)}`;
   /** @type {{series: {metric: string}[]}} */
@@ -136,6 +137,7 @@ async function plot(ask, metric, aggregate, span) {
         startOf(window),
         typeof window[aggregate] === "number" ? window[aggregate] : null,
       ]),
+      width,
     ),
   }));
   const title = `${metric}: ${aggregate} per ${duration(width)}`;

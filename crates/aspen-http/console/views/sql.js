@@ -1,13 +1,13 @@
 // Read-only SQL.
 
-import { request } from "../api.js";
+import { parseExact, requestExact } from "../api.js";
 import { bytesOf, escaped } from "../bytes.js";
 import { button, card, el, empty, field, form, input, prose, table, viewer } from "../dom.js";
 import { plural, shortened } from "../format.js";
 import { once } from "../live.js";
 import { remember } from "../route.js";
 
-/** @typedef {Record<string, string | number | null>} Row */
+/** @typedef {Record<string, unknown>} Row */
 
 const EXAMPLE = `SELECT key, value, version FROM kv
 WHERE key BETWEEN ' ' AND char(0x10ffff) AND NOT instr(key, char(0)) LIMIT 20`;
@@ -21,8 +21,8 @@ export function sqlView({ ticket, namespace, params, signal }) {
   const editor = el("textarea", { rows: 5, spellcheck: "false" }, params.query ?? EXAMPLE);
   const values = input(params.params ?? "", '[1, "a"] for ?, or {"name": 1} for :name');
   const ask = async () => {
-    const body = { query: editor.value, params: JSON.parse(values.value.trim() || "[]", exact) };
-    return results(await request("/sql", { query: { namespace }, body, signal }));
+    const body = { query: editor.value, params: parseExact(values.value.trim() || "[]") };
+    return results(await requestExact("/sql", { query: { namespace }, body, signal }));
   };
   const run = () => {
     remember({ query: editor.value, params: values.value });
@@ -41,13 +41,6 @@ export function sqlView({ ticket, namespace, params, signal }) {
   return [form(run, ...fields, submit), output];
 }
 
-/** Refuses integers that JavaScript may have rounded. @param {string} _ @param {unknown} value */
-function exact(_, value) {
-  if (Number.isInteger(value) && !Number.isSafeInteger(value))
-    throw new Error('write an integer beyond 2^53 as `{"integer": "DIGITS"}`');
-  return value;
-}
-
 /** @param {{columns: string[], rows: Row[], truncated: boolean, warnings?: string[]}} reply */
 function results({ columns, rows, truncated, warnings = [] }) {
   const title = truncated ? `The first ${plural(rows.length, "row")}` : plural(rows.length, "row");
@@ -64,7 +57,8 @@ function results({ columns, rows, truncated, warnings = [] }) {
 /** @param {Row} row @param {string} column */
 function cell(row, column) {
   if (row[column] === null) return el("span", { class: "muted" }, "NULL");
-  const text = escaped(bytesOf(row, column));
+  const isNumber = ["number", "object"].includes(typeof row[column]);
+  const text = isNumber ? JSON.stringify(row[column]) : escaped(bytesOf(row, column));
   const expand = () => viewer(column, el("pre", { class: "scroll" }, text));
   return el(
     "code",

@@ -5,8 +5,8 @@ import { escaped, fromText } from "../bytes.js";
 import { button, el, empty, field, form, input, select, table, viewer } from "../dom.js";
 import { indented, shortened } from "../format.js";
 import { once } from "../live.js";
-import { FIRST_PAGE, PAGE_SIZE, pageCard } from "../pages.js";
-import { navigate } from "../route.js";
+import { currentPage, FIRST_PAGE, PAGE_SIZE, pageCard } from "../pages.js";
+import { chosenName, navigate } from "../route.js";
 
 /**
  * @typedef {{key?: unknown, value?: unknown, value_base64?: string, stored_key_base64: string,
@@ -21,7 +21,7 @@ export async function tablesView({ namespace, params, signal }) {
     const advice = "A table is listed while it has entries. In Python:";
     return [empty("No tables yet", advice, 'db.table("stock")["lamp"] = 3')];
   }
-  const name = tables.find((name) => name === params.name) ?? tables[0];
+  const name = chosenName("table", tables, params.name);
   const from = input(params.from ?? "", '"lamp", 7 or ["ada", 2]');
   const toolbar = form(
     () => navigate({ from: from.value.trim(), ...FIRST_PAGE }),
@@ -37,14 +37,12 @@ export async function tablesView({ namespace, params, signal }) {
     key_type: "json",
     from: fromText(from.value) || undefined,
     limit: PAGE_SIZE,
-    cursor: params.cursor,
   };
   const result = once(async () => {
     /** @type {{entries: Row[], cursor: string | null}} */
-    const { entries, cursor } = await requestExact(`/tables/${encodeURIComponent(name)}`, {
-      query,
-      signal,
-    });
+    const { entries, cursor } = await currentPage(params, (cursor) =>
+      requestExact(`/tables/${encodeURIComponent(name)}`, { query: { ...query, cursor }, signal }),
+    );
     if (!entries.length) return empty("No rows from this key on", "Strings sort before numbers.");
     const content = table(["Key", "Value", "Revision"], entries.map(cells));
     return pageCard("row", params, { count: entries.length, cursor }, content);

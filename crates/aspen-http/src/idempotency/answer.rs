@@ -7,7 +7,7 @@ use axum::http::header::ETAG;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::problem::Problem;
+use crate::problem::{Code, Problem};
 use crate::reply::Reply;
 
 /// A larger response is recorded without its `document` or `results`.
@@ -40,6 +40,13 @@ impl Answer {
     pub(super) fn of_branch(succeeded: bool) -> Self {
         let body = json!({"succeeded": succeeded, "revision": null, "results": null});
         Self { awaits_results: true, ..body.into() }
+    }
+
+    /// The response to a repeated request until the first one has finished.
+    pub(super) fn begun() -> Self {
+        let detail = "an earlier attempt is still running or was interrupted, and may have been \
+                      applied in part; repeat the request later, or check its effect";
+        Self { awaits_results: true, ..Code::OutcomeUnknown.because(detail).uncertain(true).into() }
     }
 
     /// Gives up the revision unless it is that of the record.
@@ -88,6 +95,14 @@ impl Answer {
 impl From<Json> for Answer {
     fn from(body: Json) -> Self {
         Self { status: StatusCode::OK.as_u16(), body: body.to_string(), ..Self::default() }
+    }
+}
+
+impl From<&Reply> for Answer {
+    fn from(reply: &Reply) -> Self {
+        let (status, body) = reply.status_and_body();
+        let body = String::from_utf8_lossy(body).trim_end().to_owned();
+        Self { status: status.as_u16(), body, ..Self::default() }
     }
 }
 

@@ -51,8 +51,13 @@ pub(super) async fn peek(call: &Call) -> Result<Reply> {
     if is_dead && is_delayed {
         return Err(invalid("delayed", "not allowed together with dead"));
     }
+    let first = call.params.number("from")?;
+    if first.is_some() && !is_dead {
+        return Err(invalid("from", "requires dead"));
+    }
     let messages: Json = if is_dead {
-        let letters = queue.dead_letters(limit).await?;
+        let first = MessageId::new(Revision::new(first.unwrap_or(0)));
+        let letters = queue.dead_letters_from(first, limit).await?;
         let letters = letters.iter().zip(queue.failure_reasons(&letters).await?);
         let messages = letters.map(|(dead, reason)| {
             let mut json = message_json(Some(dead.id), &dead.body, dead.attempts);

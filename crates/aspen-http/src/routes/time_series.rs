@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use aspen_core::runtime;
 use aspen_layers::time_series::{
-    Fill, Point, PointBatch, Query, Selector, Series, TimeSeries, TimeSeriesLayer,
-    TimeSeriesOptions,
+    Fill, Point, PointBatch, Query, Selector, Series, TIMESTAMP_NS_MAX, TimeSeries,
+    TimeSeriesLayer, TimeSeriesOptions,
 };
 use aspen_text::Dialect::Http;
 use aspen_text::fields::{InputError, Object, error};
@@ -25,7 +25,6 @@ use crate::reply::Reply;
 
 const HTTP_SERIES_POINTS_MAX: u32 = 10_000;
 const MILLISECOND_NS: i64 = 1_000_000;
-const HOUR_NS: i64 = 3_600_000 * MILLISECOND_NS;
 
 pub(super) fn layer(call: &Call) -> TimeSeriesLayer {
     call.caller.time_series.clone().in_namespace(&call.namespace)
@@ -144,7 +143,7 @@ pub(super) async fn read(call: &mut Call) -> Result<Reply> {
     let bounds = [body.integer::<i64>("from_ns")?, body.integer("to_ns")?];
     let request = (name, body.text("metric")?, body.texts("where")?, bounds);
     let paging = Paging::of(call, "points", &request)?;
-    // The default times depend on the clock, so the cursor keeps those of the first page.
+    // The cursors of all releases hold the times.
     let (first_times, cursor) = paging.decode(body.text("cursor")?)?.unzip();
     let times = first_times.unwrap_or(times);
     let page =
@@ -187,9 +186,8 @@ async fn selection(collection: &TimeSeries, body: &Object<'_>) -> Result<(Select
     let conditions: Result<Vec<_>, String> =
         body.texts("where")?.iter().map(|text| text.parse()).collect();
     let conditions = conditions.map_err(|problem| invalid("where", problem))?;
-    // The end is exclusive, and a point of this millisecond counts.
-    let to_ns = body.integer("to_ns")?.unwrap_or_else(|| now_ns() + MILLISECOND_NS);
-    let from_ns = body.integer("from_ns")?.unwrap_or(to_ns.saturating_sub(HOUR_NS));
+    let to_ns = body.integer("to_ns")?.unwrap_or(TIMESTAMP_NS_MAX);
+    let from_ns = body.integer("from_ns")?.unwrap_or(-TIMESTAMP_NS_MAX);
     let metric = body.required("metric", Object::text)?;
     Ok((selector(collection, metric, &conditions).await?, from_ns..to_ns))
 }

@@ -19,7 +19,7 @@ mod stored;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{InvalidRequest, Key, Value, runtime};
+use aspen_core::{InvalidRequest, Key, Revision, Value, runtime};
 use aspen_txn::{RangeQuery, Transaction};
 
 use self::claim::ClaimOutcome;
@@ -131,7 +131,21 @@ impl Queue {
     /// # Errors
     /// If the read fails.
     pub async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, CoordinationError> {
-        let all = RangeQuery::new(self.keyspace.range(&[keys::DEAD])).limit(u64::from(limit));
+        self.dead_letters_from(MessageId::new(Revision::ZERO), limit).await
+    }
+
+    /// Like [`Self::dead_letters`], from an id on.
+    ///
+    /// # Errors
+    /// If the read fails.
+    pub async fn dead_letters_from(
+        &self,
+        first: MessageId,
+        limit: u32,
+    ) -> Result<Vec<DeadLetter>, CoordinationError> {
+        let mut range = self.keyspace.range(&[keys::DEAD]);
+        range.start = self.keyspace.message_key(keys::DEAD, first).into_bytes();
+        let all = RangeQuery::new(range).limit(u64::from(limit));
         let (mut letters, mut left) = (Vec::new(), Some(all));
         while let Some(query) = left {
             // Each page in a transaction of its own: all of them may take longer than one may last.

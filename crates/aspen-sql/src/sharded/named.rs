@@ -21,12 +21,8 @@ pub(super) mod sorted_terms;
 mod table;
 
 use std::ops::Bound;
-use std::sync::Arc;
 
-use aspen_core::{
-    Consistency, Key, KeyRange, KeyValue, ScanRequest, SqlError, SqlParameters, SqlReply,
-    SqlRequest, SqlValue,
-};
+use aspen_core::{Consistency, Key, KeyRange, KeyValue, ScanRequest, SqlError, SqlValue};
 use futures_util::future::try_join_all;
 
 pub(super) use self::resolve::NamedTables;
