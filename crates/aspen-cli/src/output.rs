@@ -64,6 +64,11 @@ impl Output {
         self.is_terminal
     }
 
+    /// Returns the limit that was chosen. A default applies only where a person sees its notice.
+    pub(crate) fn limit<T>(&self, chosen: Option<T>, all: bool, default: T) -> Option<T> {
+        chosen.or((self.is_terminal && !all).then_some(default))
+    }
+
     /// Tells something that does not belong to the result: on standard error, so that a script's
     /// input stays what it is.
     pub(crate) fn remark(&mut self, text: impl Display) {
@@ -106,11 +111,7 @@ impl Output {
 
     /// Bytes alone.
     pub(crate) fn raw(&mut self, bytes: &[u8]) -> Result<(), CliError> {
-        let written = match self.is_terminal {
-            true => self.sink.write_all(text::printable(bytes).as_bytes()),
-            false => self.sink.write_all(bytes),
-        };
-        written.map_err(failed())
+        self.write_all(bytes).map_err(failed())
     }
 
     /// Shortens a text for a terminal. Pipes and files get all of it.
@@ -125,6 +126,19 @@ impl Output {
 
     pub(crate) fn finish(&mut self) -> Result<(), CliError> {
         self.sink.flush().map_err(failed())
+    }
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.is_terminal {
+            true => self.sink.write_all(text::printable(bytes).as_bytes()).map(|()| bytes.len()),
+            false => self.sink.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.sink.flush()
     }
 }
 

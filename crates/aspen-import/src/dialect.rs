@@ -58,6 +58,18 @@ impl Dialect {
         input.rows(self.layout).skip(usize::from(self.has_header))
     }
 
+    /// Returns whether the first row, which is read as data, seems to name the columns.
+    pub(crate) fn has_unexpected_header(&self, input: &Input) -> bool {
+        let rows: Vec<Row> = input.rows(self.layout).take(SAMPLED_ROWS).collect();
+        rows.split_first().is_some_and(|(first, below)| names::is_plain_header(first, below))
+    }
+
+    /// Returns whether the header seems to be a record like those below it.
+    pub(crate) fn has_record_as_header(&self, input: &Input) -> bool {
+        let rows: Vec<Row> = input.rows(self.layout).take(SAMPLED_ROWS).collect();
+        rows.split_first().is_some_and(|(first, below)| names::is_record(first, below))
+    }
+
     /// Returns advice unless the first row clearly is a header.
     pub(crate) fn header_doubt(&self, input: &Input) -> Option<String> {
         let Layout::Table(_, style) = self.layout else { return None };
@@ -114,6 +126,7 @@ impl DialectRequest<'_> {
         TableStyle {
             is_trimmed: self.is_trimmed,
             has_quotes: !self.options.no_quotes,
+            is_exact: self.options.exact,
             comment: self.options.comment,
             skipped_lines: self.options.skip_lines.unwrap_or(0),
             ..TableStyle::CSV

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
-/// How many distinct keys are remembered, which bounds the table to 143 MB.
+/// How many distinct keys are remembered, which bounds the table to 210 MB.
 const REMEMBERED_KEYS_MAX: usize = 7_000_000;
 
-/// Remembers the latest line of each key, by the key's hash.
+/// Remembers the latest line of each key and the hash of its content, by the key's hash.
 #[derive(Debug)]
 pub(crate) struct Duplicates {
-    lines: HashMap<u64, u64, BuildHasherDefault<DefaultHasher>>,
+    lines: HashMap<u64, (u64, u64), BuildHasherDefault<DefaultHasher>>,
     keys_max: usize,
     is_full: bool,
 }
@@ -19,8 +19,10 @@ pub(crate) struct Duplicates {
 pub(crate) enum Seen {
     /// No remembered record has the key.
     New,
-    /// The record on this line has it.
+    /// The record on this line has it, with other content.
     At(u64),
+    /// The record on this line has it, with the same content.
+    SameAt(u64),
     /// This is the first key that could not be remembered.
     Full,
 }
@@ -37,17 +39,22 @@ impl Duplicates {
     }
 
     /// Records that `key` is on `line`.
-    pub(crate) fn insert(&mut self, key: impl Hash, line: u64) -> Seen {
-        let hash = self.lines.hasher().hash_one(key);
+    pub(crate) fn insert(&mut self, key: impl Hash, content: impl Hash, line: u64) -> Seen {
+        let hasher = self.lines.hasher();
+        let (hash, content) = (hasher.hash_one(key), hasher.hash_one(content));
         if self.lines.len() < self.keys_max || self.lines.contains_key(&hash) {
-            return self.lines.insert(hash, line).map_or(Seen::New, Seen::At);
+            return match self.lines.insert(hash, (line, content)) {
+                Some((earlier, other)) if other == content => Seen::SameAt(earlier),
+                Some((earlier, _)) => Seen::At(earlier),
+                None => Seen::New,
+            };
         }
         if std::mem::replace(&mut self.is_full, true) { Seen::New } else { Seen::Full }
     }
 
     /// Returns the latest line that has `key`, if it is remembered.
     pub(crate) fn line_of(&self, key: impl Hash) -> Option<u64> {
-        self.lines.get(&self.lines.hasher().hash_one(key)).copied()
+        self.lines.get(&self.lines.hasher().hash_one(key)).map(|(line, _)| *line)
     }
 
     /// Returns the warning for [`Seen::Full`].
@@ -68,8 +75,8 @@ mod tests {
     fn every_duplicate_is_found_up_to_the_limit() {
         let mut duplicates = Duplicates::with_limit(2);
         let keys = ["a", "b", "a", "a", "c", "c", "b"].into_iter().zip(1..);
-        let seen: Vec<_> = keys.map(|(key, line)| duplicates.insert(key, line)).collect();
+        let seen: Vec<_> = keys.map(|(key, line)| duplicates.insert(key, line > 2, line)).collect();
         let (new, at) = (Seen::New, Seen::At);
-        assert_eq!(seen, [new, new, at(1), at(3), Seen::Full, new, at(2)]);
+        assert_eq!(seen, [new, new, at(1), Seen::SameAt(3), Seen::Full, new, at(2)]);
     }
 }

@@ -31,8 +31,9 @@ pub struct ExportOptions {
     pub strip_bytes: usize,
     /// Write a line that names the columns.
     pub header: bool,
-    /// Also write the keys of leases, which an import would make permanent.
-    pub with_leased: bool,
+    /// Whether to write the keys that expire, which an import would make permanent. Without a
+    /// choice, such a key is an error.
+    pub with_leased: Option<bool>,
 }
 
 /// The totals of an export.
@@ -56,7 +57,7 @@ pub async fn export(
     loop {
         let page = snapshot.get_range(query).await?;
         for entry in &page.entries {
-            if entry.lease.is_some() && !options.with_leased {
+            if entry.lease.is_some() && !options.with_leased.ok_or_else(|| expires(entry))? {
                 exported.leased += 1;
                 continue;
             }
@@ -72,6 +73,14 @@ pub async fn export(
         };
         query = next;
     }
+}
+
+fn expires(entry: &KeyValue) -> ImportError {
+    ImportError::Invalid(format!(
+        "key {} has a TTL or lease, which an export cannot hold; pass --with-leased to write such \
+         keys as permanent ones or --without-leased to omit them, or take a backup",
+        text::excerpt(entry.key.as_bytes(), 80)
+    ))
 }
 
 /// What stands before the first record.

@@ -8,6 +8,7 @@ mod preview;
 mod resume;
 mod settings;
 mod survey;
+mod total_row;
 
 use std::path::Path;
 

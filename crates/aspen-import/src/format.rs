@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::reader::{Input, Layout, LineEnds, TableStyle, find_separator};
 
 pub(crate) use json_fields::json_fields;
-pub(crate) use table::csv_record;
 pub use table::{TableOptions, write_row};
+pub(crate) use table::{csv_record, unescape_formula};
 
 /// The format of records as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

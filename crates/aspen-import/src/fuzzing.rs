@@ -67,6 +67,7 @@ pub async fn import(name: &str, file: &[u8]) -> Result<u64, String> {
         documents: None,
         in_flight_max: 2,
         skip_bad_max: u64::MAX,
+        keep_last: true,
         done: Position::default(),
     };
     let mut lines = 0;

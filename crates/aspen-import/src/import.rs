@@ -75,6 +75,8 @@ pub(crate) struct ImportOptions {
     pub(crate) in_flight_max: usize,
     /// How many bad lines may be left out.
     pub(crate) skip_bad_max: u64,
+    /// Whether a record may overwrite a different one of the input.
+    pub(crate) keep_last: bool,
     /// What an earlier run has written; the source begins there.
     pub(crate) done: Position,
 }
@@ -169,7 +171,7 @@ pub(crate) struct CheckedInput {
 }
 
 /// Reads an input as an import does, and writes nothing. A preview keeps up to `preview` records
-/// and looks for duplicates, which an import reports while it writes.
+/// and reports the warnings that an import reports while it writes.
 pub(crate) fn check(
     source: Source,
     options: &ImportOptions,

@@ -42,17 +42,31 @@ struct IngestBatch {
 }
 
 impl IngestBatch {
-    fn note_duplicate(&mut self, duplicates: &mut Duplicates, key: (&Series, i64), line: u64) {
-        match duplicates.insert(key, line) {
+    fn check_duplicate(
+        &mut self,
+        duplicates: &mut Duplicates,
+        key: (&Series, i64),
+        line: u64,
+        keep_last: bool,
+    ) -> Result<(), String> {
+        match duplicates.insert(key, (), line) {
             Seen::New => {}
             Seen::Full => self.warnings.push(duplicates.full_warning(line)),
-            Seen::At(earlier) => {
+            // Equal values may be two sales, so they are refused too.
+            Seen::At(earlier) | Seen::SameAt(earlier) if !keep_last => {
+                return Err(format!(
+                    "line {earlier} has the same series and time, and a series holds one value per \
+                     time; add a --tag-column that tells them apart, or pass --keep-last"
+                ));
+            }
+            Seen::At(earlier) | Seen::SameAt(earlier) => {
                 self.replaced += 1;
                 self.warnings.push(format!(
                     "lines {earlier} and {line} have the same series and time; the last one wins"
                 ));
             }
         }
+        Ok(())
     }
 }
 
@@ -83,10 +97,7 @@ pub async fn ingest_file(
     let (reader, file_bytes) = blocking(&settings, open_checked).await?;
     let (sender, mut receiver) = mpsc::channel(BATCHES_AHEAD);
     // When the writer has failed, its error is the one to report.
-    let read = move || {
-        let duplicates = Some(Duplicates::default());
-        read(reader, &settings, duplicates, &mut |batch| sender.blocking_send(batch).is_ok())
-    };
+    let read = move || read(reader, &settings, &mut |batch| sender.blocking_send(batch).is_ok());
     let reading = runtime::spawn(runtime::spawn_blocking(read));
     let mut done = IngestTotals::default();
     observer.start(ImportStage::Write, file_bytes);
@@ -106,7 +117,7 @@ fn open_checked(settings: &IngestSettings) -> Result<(PointReader, Option<u64>),
     if file_bytes.is_none() {
         return Ok((reader, None));
     }
-    read(reader, settings, None, &mut |_| true).map_err(|error| error.at("nothing was stored"))?;
+    read(reader, settings, &mut |_| true).map_err(|error| error.at("nothing was stored"))?;
     PointReader::open(settings)
 }
 
@@ -134,10 +145,12 @@ async fn write(
 fn read(
     mut reader: PointReader,
     settings: &IngestSettings,
-    mut duplicates: Option<Duplicates>,
     emit: &mut dyn FnMut(IngestBatch) -> bool,
 ) -> Result<(), ImportError> {
     let (mut batch, mut skipped) = (IngestBatch::default(), 0);
+    // Line protocol defines that the last point wins.
+    let (mut duplicates, keep_last) =
+        (Duplicates::default(), settings.keep_last || reader.is_line_protocol());
     loop {
         let next = reader.next()?;
         let (is_end, mut failed) = (next.is_none(), Ok(()));
@@ -152,11 +165,8 @@ fn read(
                 batch.first_line = line;
             }
             let add = |(series, point): (Series, Point)| {
-                batch.points.push(&series, point).map_err(|error| error.to_string())?;
-                if let Some(duplicates) = &mut duplicates {
-                    batch.note_duplicate(duplicates, (&series, point.at_ns), line);
-                }
-                Ok(())
+                batch.check_duplicate(&mut duplicates, (&series, point.at_ns), line, keep_last)?;
+                batch.points.push(&series, point).map_err(|error| error.to_string())
             };
             match points.and_then(|points| points.into_iter().try_for_each(add)) {
                 Err(problem) if skipped < settings.skip_bad => {

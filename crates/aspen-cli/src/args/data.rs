@@ -31,8 +31,8 @@ Formats (by default, the first column is the key):
          space and contain no tab.
 In jsonl, export writes JSON objects and arrays as JSON, and all other values as strings.
 Input is UTF-8 unless it has a byte order mark or you pass --encoding, and may be compressed with
-gzip. JSON objects may be indented. Blank lines are skipped. Duplicate keys are reported; the last
-one wins.
+gzip. JSON objects may be indented. Blank lines are skipped. Two values for one key are an error
+unless you pass --keep-last.
 
 With --collection, each row or JSON object is a document. A table's first row names the fields.";
 
@@ -117,6 +117,12 @@ pub(crate) struct ImportArgs {
     /// Report and skip up to this many invalid lines instead of stopping at the first.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) skip_bad: u64,
+    /// If records differ but have the same key or id, keep the last one instead of failing.
+    #[arg(long)]
+    pub(crate) keep_last: bool,
+    /// What to do with a last row that is labelled as a total (default: skip it if it has the sums).
+    #[arg(long, value_name = "ACTION", value_parser = ["keep", "skip"], requires = "collection")]
+    pub(crate) total_row: Option<String>,
     /// Accept the file member/snap/db of a stopped etcd, which has no checksum (etcd-snapshot).
     /// After a crash, it may lack the last writes.
     #[arg(long)]
@@ -188,11 +194,12 @@ pub(crate) struct ExportArgs {
     /// Omit the column `_id`, which holds the document ids unless a field does (tsv, csv).
     #[arg(long, requires = "collection")]
     pub(crate) no_ids: bool,
-    /// Format the output for spreadsheets rather than for import (tsv, csv). Non-numeric cells that
-    /// start with =, +, - or @ are prefixed with an apostrophe so that they do not run as formulas,
-    /// and a byte order mark tells Excel that the file is UTF-8.
+    /// Begin with a byte order mark, which tells Excel that the file is UTF-8 (tsv, csv).
     #[arg(long)]
     pub(crate) spreadsheet: bool,
+    /// Put no apostrophe before text that a spreadsheet would run as a formula (tsv, csv).
+    #[arg(long, conflicts_with = "spreadsheet")]
+    pub(crate) exact: bool,
     /// The field separator for csv: a character, or `tab` (default: a comma).
     #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     pub(crate) separator: Option<u8>,
@@ -208,6 +215,9 @@ pub(crate) struct ExportArgs {
     /// was held would never be released.
     #[arg(long)]
     pub(crate) with_leased: bool,
+    /// Omit keys that have a lease or a TTL. Without either flag, such a key is an error.
+    #[arg(long, conflicts_with_all = ["with_leased", "collection"])]
+    pub(crate) without_leased: bool,
     /// Export at a past revision.
     #[arg(long, value_name = "REVISION")]
     pub(crate) at: Option<u64>,

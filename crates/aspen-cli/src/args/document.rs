@@ -191,9 +191,9 @@ pub(crate) struct DocQueryArgs {
 pub(crate) struct FindArgs {
     #[command(flatten)]
     pub(crate) query: DocQueryArgs,
-    /// Maximum number of documents. A note on standard error says if there are more.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
-    pub(crate) limit: u64,
+    /// Maximum number of documents (default: all, or 100 on a terminal).
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) limit: Option<u64>,
     /// Print all matching documents.
     #[arg(long, conflicts_with = "limit")]
     pub(crate) all: bool,

@@ -213,7 +213,7 @@ pub(crate) struct ScanArgs {
     pub(crate) range: RangeArgs,
     #[command(flatten)]
     pub(crate) key: KeyArgs,
-    /// Maximum number of results (default: 1,000, or unlimited with --all).
+    /// Maximum number of results (default: all, or 1,000 on a terminal).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) limit: Option<u64>,
     /// List keys in reverse order.
@@ -228,7 +228,7 @@ pub(crate) struct ScanArgs {
     /// Print only the number of keys.
     #[arg(long, conflicts_with_all = ["all", "limit"])]
     pub(crate) count: bool,
-    /// Fetch all pages, at a single revision.
+    /// Print all keys on a terminal too. With --json, print one entry per line.
     #[arg(long)]
     pub(crate) all: bool,
     #[command(flatten)]

@@ -8,6 +8,9 @@ use clap::Subcommand;
 
 use super::parse_duration;
 
+/// The most messages that `queue peek` prints.
+pub(crate) const PEEKED_MAX: u32 = 10_000;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum QueueCommand {
     /// List queues with their depth, dead letters, and the age of the oldest ready message.
@@ -25,10 +28,9 @@ pub(crate) enum QueueCommand {
         /// Also print why a dead letter failed, or the reference that `cancel` takes.
         #[arg(long)]
         details: bool,
-        /// Maximum number of messages.
-        #[arg(long, default_value_t = 10)]
-        #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
-        limit: u32,
+        /// Maximum number of messages (default: all, or 10 on a terminal).
+        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=i64::from(PEEKED_MAX)))]
+        limit: Option<u32>,
     },
     /// Send a message and print its id.
     Send {

@@ -1,6 +1,6 @@
 //! Arguments of `aspen sql`.
 
-use aspen_core::{SQL_ROWS_DEFAULT, SQL_ROWS_MAX, ShardId, SqlValue};
+use aspen_core::{SQL_ROWS_MAX, ShardId, SqlValue};
 use clap::Args;
 use serde_json::Value as Json;
 
@@ -41,10 +41,10 @@ pub(crate) struct SqlArgs {
     /// Query only this shard, numbered from 0 (default: all shards).
     #[arg(long, value_name = "N", value_parser = parse_shard)]
     pub(crate) shard: Option<ShardId>,
-    /// Maximum number of rows.
-    #[arg(long, value_name = "N", default_value_t = SQL_ROWS_DEFAULT)]
+    /// Maximum number of rows (default: all, or 1,000 on a terminal).
+    #[arg(long, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(SQL_ROWS_MAX)))]
-    pub(crate) limit: u32,
+    pub(crate) limit: Option<u32>,
     /// Query any node's on-disk state. Works without a quorum, but can be a few seconds behind
     /// while keys are changing.
     #[arg(long)]

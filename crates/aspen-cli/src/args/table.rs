@@ -14,9 +14,9 @@ pub(crate) enum TableCommand {
 pub(crate) struct TableScanArgs {
     /// The table name.
     pub(crate) name: String,
-    /// Maximum number of entries. A note on standard error says if there are more.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
-    pub(crate) limit: u64,
+    /// Maximum number of entries (default: all, or 100 on a terminal).
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) limit: Option<u64>,
     /// Print all entries.
     #[arg(long, conflicts_with = "limit")]
     pub(crate) all: bool,

@@ -24,8 +24,7 @@ is ambiguous, pass the flag.
          cell means the series lacks that tag.
   jsonl  {\"time\": …, \"value\": …, \"metric\": …, \"tags\": {\"host\": \"a\"}}
 InfluxDB's annotated CSV and line protocol are detected; the metric is then measurement_field.
-If points in a series have the same time, the last one wins. Ingesting the same data again
-changes nothing.";
+A series holds one value per time. Ingesting the same data again changes nothing.";
 
 const TIMES: &str = "\
 Times: RFC 3339 (2024-05-01T12:00:00Z), a date (2024-05-01, May 1 2024, 2024-05, 2024), a Unix
@@ -109,10 +108,13 @@ pub(crate) struct IngestArgs {
     /// A column that holds a tag. Can be repeated (default: the remaining columns of text).
     #[arg(long, value_name = "COLUMN")]
     pub(crate) tag_column: Vec<String>,
+    /// If points have the same series and time, keep the last one instead of failing.
+    #[arg(long)]
+    pub(crate) keep_last: bool,
     /// Use no column as a tag.
     #[arg(long, conflicts_with = "tag_column")]
     pub(crate) no_tags: bool,
-    /// The unit of numeric timestamps (default: detected, or else nanoseconds).
+    /// The unit of numeric timestamps (default: detected).
     #[arg(long)]
     pub(crate) unit: Option<TimeUnit>,
     /// The time zone of times without an offset, such as Europe/Berlin (default: UTC).

@@ -3,7 +3,7 @@
 pub(crate) mod etcd;
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -138,19 +138,23 @@ fn options(args: &ExportArgs, range: KeyRange) -> Result<ExportOptions, CliError
         ));
     }
     let format = args.format.records()?;
-    if (args.separator.is_some() || args.spreadsheet) && !format.is_table() {
-        let detail = "--separator and --spreadsheet require --format csv or tsv";
+    if (args.separator.is_some() || args.spreadsheet || args.exact) && !format.is_table() {
+        let detail = "--separator, --exact and --spreadsheet require --format csv or tsv";
         return Err(CliError::Invalid(detail.to_owned()));
     }
     let prefix = args.range.prefix.as_ref().map(|typed| args.key.bytes(typed)).transpose()?;
     let separator = args.separator.or(format.separator()).unwrap_or(b',');
     Ok(ExportOptions {
         format,
-        table: TableOptions { separator, is_for_spreadsheets: args.spreadsheet },
+        table: TableOptions {
+            separator,
+            is_for_spreadsheets: args.spreadsheet,
+            is_exact: args.exact,
+        },
         range,
         strip_bytes: if args.strip_prefix { prefix.unwrap_or_default().len() } else { 0 },
         header: args.header,
-        with_leased: args.with_leased,
+        with_leased: (args.with_leased || args.without_leased).then_some(args.with_leased),
     })
 }
 
@@ -165,8 +169,7 @@ async fn run_at(
     if path.as_os_str() == "-" {
         make_stdout_private();
         // Standard output carries the records, so no summary is printed.
-        let mut sink = BufWriter::new(io::stdout().lock());
-        let exported = what.write(snapshot, &mut sink, &mut observe).await?;
+        let exported = what.write(snapshot, output, &mut observe).await?;
         report_leased(exported.leased);
         return Ok(());
     }
@@ -178,9 +181,7 @@ async fn run_at(
 
 fn report_leased(left_out: u64) {
     if left_out > 0 {
-        eprintln!(
-            "aspen: skipped {left_out} keys attached to leases; use --with-leased to include them"
-        );
+        eprintln!("aspen: skipped {left_out} keys that have a TTL or lease");
     }
 }
 

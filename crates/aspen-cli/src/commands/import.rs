@@ -58,6 +58,8 @@ fn settings(
     settings.reading = args.reading.options();
     settings.separator = args.separator;
     settings.skip_bad = args.skip_bad;
+    settings.keep_last = args.keep_last;
+    settings.keep_total_row = args.total_row.map(|action| action == "keep");
     settings.trim = args.trim;
     settings.collection = args.collection;
     settings.id_field = args.id_field;

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::input;
 use super::kv::value::value_from;
-use crate::args::queue::QueueCommand;
+use crate::args::queue::{PEEKED_MAX, QueueCommand};
 use crate::exit::CliError;
 use crate::output::{Cell, Output};
 
@@ -121,9 +121,11 @@ async fn peek(
     dead: bool,
     delayed: bool,
     details: bool,
-    limit: u32,
+    limit: Option<u32>,
     output: &mut Output,
 ) -> Result<(), CliError> {
+    let chosen = output.limit(limit, false, 10);
+    let limit = chosen.unwrap_or(PEEKED_MAX);
     let columns = 3 + usize::from(details);
     let row = |id: Option<MessageId>, detail: Cell, body: &Value, last: Option<String>| {
         let id = Cell::json(id.map(|id| id.revision().get()));
@@ -150,6 +152,9 @@ async fn peek(
         (["age_s", "reference"], rows.collect())
     };
     let has_more = rows.len() > limit as usize;
+    if has_more && chosen.is_none() {
+        return Err(CliError::Invalid(format!("there are over {limit} messages; pass --limit")));
+    }
     output.rows(&["id", detail, "body", last][..columns], rows.into_iter().take(limit as usize))?;
     if has_more {
         output.remark("there are more messages; use a larger --limit");

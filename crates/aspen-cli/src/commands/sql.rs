@@ -6,8 +6,9 @@ use std::time::Duration;
 use aspen_client::Client;
 use aspen_core::request::sql::{SqlPaging, SqlStatement};
 use aspen_core::{
-    Consistency, Revision, SQL_QUERY_BYTES_MAX, SQL_ROWS_MAX, SQL_TIMEOUT_MS_DEFAULT,
-    SQL_TIMEOUT_MS_MAX, SqlParameters, SqlQuery, SqlReply, SqlRequest, SqlValue,
+    Consistency, Revision, SQL_QUERY_BYTES_MAX, SQL_ROWS_DEFAULT, SQL_ROWS_MAX,
+    SQL_TIMEOUT_MS_DEFAULT, SQL_TIMEOUT_MS_MAX, SqlParameters, SqlQuery, SqlReply, SqlRequest,
+    SqlValue,
 };
 use aspen_layers::Namespace;
 use aspen_text::Dialect;
@@ -38,10 +39,17 @@ async fn run(
     timeout: Option<Duration>,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let mut statement = statement(namespace, args, timeout)?;
+    let limit = output.limit(args.limit, args.all, SQL_ROWS_DEFAULT);
+    let mut statement = statement(namespace, args, limit, timeout)?;
     let (mut count, mut warned) = (0, BTreeSet::new());
     loop {
         let page = aspen_layers::sql::execute(store, &statement).await?;
+        // Most results fit in one reply, which is faster without pages.
+        if page.reply.truncated && limit.is_none() && statement.paging == SqlPaging::Off {
+            statement.paging = SqlPaging::Streaming;
+            statement.request.timeout_ms = timeout.map_or(SQL_TIMEOUT_MS_MAX, input::milliseconds);
+            continue;
+        }
         count += page.reply.rows.len();
         if output.is_json() {
             output.json(&Dialect::Cli.sql_page(&page))?;
@@ -61,12 +69,13 @@ async fn run(
 fn statement(
     namespace: &Namespace,
     args: SqlArgs,
+    limit: Option<u32>,
     timeout: Option<Duration>,
 ) -> Result<SqlStatement, CliError> {
     let (paging, rows_max, timeout_ms) = if args.all {
         (SqlPaging::Streaming, SQL_ROWS_MAX, SQL_TIMEOUT_MS_MAX)
     } else {
-        (SqlPaging::Off, args.limit, SQL_TIMEOUT_MS_DEFAULT)
+        (SqlPaging::Off, limit.unwrap_or(SQL_ROWS_MAX), SQL_TIMEOUT_MS_DEFAULT)
     };
     let query = match args.query.as_str() {
         "-" => input::text_from_stdin(SQL_QUERY_BYTES_MAX)?,

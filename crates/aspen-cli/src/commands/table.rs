@@ -47,7 +47,7 @@ async fn scan(
     let keys = TableKeys::new(namespace, &args.name);
     let order = if args.reverse { ScanOrder::Reverse } else { ScanOrder::Forward };
     let mut request = ScanRequest { order, ..ScanRequest::new(keys.all()) };
-    let mut left = if args.all { u64::MAX } else { args.limit };
+    let mut left = output.limit(args.limit, args.all, 100).unwrap_or(u64::MAX);
     while left > 0 {
         request.limit = request.limit.min(left.try_into().unwrap_or(u32::MAX));
         let page = next_page(store, &request, left).await?;

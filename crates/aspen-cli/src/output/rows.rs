@@ -17,9 +17,11 @@ pub(crate) enum RowFormat {
     /// Aligned columns. Long values are shortened on a terminal.
     #[default]
     Table,
-    /// CSV with a header row and the exact values.
+    /// CSV with a header row, in which text cannot run as a formula.
     Csv,
-    /// CSV in which text cannot run as a formula.
+    /// The same without an apostrophe before formulas.
+    CsvExact,
+    /// CSV with a byte order mark, which Excel needs to read UTF-8.
     Spreadsheet,
     /// One JSON object per row.
     Jsonl,
@@ -61,7 +63,7 @@ impl Output {
         let rows = rows.into_iter().collect();
         match self.format {
             RowFormat::Table if !self.json => self.aligned(header, rows),
-            RowFormat::Csv | RowFormat::Spreadsheet => self.csv(header, rows),
+            RowFormat::Csv | RowFormat::CsvExact | RowFormat::Spreadsheet => self.csv(header, rows),
             RowFormat::Table | RowFormat::Jsonl => self.json_lines(header, rows),
         }
     }
@@ -77,6 +79,8 @@ impl Output {
 
     fn csv(&mut self, header: &[&str], mut rows: Vec<Vec<Cell>>) -> Result<(), CliError> {
         let is_for_spreadsheets = self.format == RowFormat::Spreadsheet;
+        let is_exact = self.format == RowFormat::CsvExact;
+        let options = TableOptions { separator: b',', is_for_spreadsheets, is_exact };
         let mut page = Vec::new();
         if self.header != header {
             if !self.header.is_empty() {
@@ -89,7 +93,6 @@ impl Output {
         }
         for mut row in rows {
             row.resize(header.len(), Cell::Json(Json::Null));
-            let options = TableOptions { separator: b',', is_for_spreadsheets };
             write_row(row.into_iter().map(Cell::into_bytes), options, &mut page)
                 .map_err(|error| CliError::Invalid(error.to_string()))?;
         }

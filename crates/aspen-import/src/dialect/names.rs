@@ -25,6 +25,38 @@ pub(super) fn is_header(row: &Row, below: &[Row]) -> bool {
     !row.filled().any(is_value) && (0..row.width()).any(heads_values)
 }
 
+/// Like [`is_header`], but not for keys such as `user/1`, whose first value may just be text.
+pub(super) fn is_plain_header(row: &Row, below: &[Row]) -> bool {
+    let has = |name| row.cells().any(|cell| cell.eq_ignore_ascii_case(name));
+    let is_plain = |cell: &str| cell.chars().all(|it| it.is_alphabetic() || " _()".contains(it));
+    (has("key") && has("value")) || (row.cells().all(is_plain) && is_header(row, below))
+}
+
+/// Returns whether a row has a value of the same form as most cells below it. Columns that are
+/// numbered in order, or named by years or dates above other numbers, do not count.
+pub(super) fn is_record(row: &Row, below: &[Row]) -> bool {
+    let values = || (0..row.width()).filter(|column| is_value(row.cell(*column)));
+    let numbers: Vec<Option<i32>> = values().map(|at| row.cell(at).trim().parse().ok()).collect();
+    let is_next = |[one, next]: &[Option<i32>; 2]| {
+        one.is_some() && one.map(|it| it.saturating_add(1)) == *next
+    };
+    let is_numbered = numbers.len() > 1 && numbers.array_windows().all(is_next);
+    let is_like_below = |column: usize| {
+        let own = form(row.cell(column));
+        2 * below.iter().filter(|row| form(row.cell(column)) == own).count() > below.len()
+    };
+    (!is_numbered || is_value(row.cell(0))) && values().any(is_like_below)
+}
+
+/// Returns what a cell has in common with others of its kind, such as dates.
+fn form(cell: &str) -> String {
+    match cell.trim().parse::<f64>() {
+        Ok(year) if cell.trim().len() == 4 && (1800.0..2200.0).contains(&year) => "year".into(),
+        Ok(_) => "number".into(),
+        Err(_) => cell.chars().filter(|it| !it.is_ascii_digit()).collect::<String>() + "#",
+    }
+}
+
 pub(super) fn positional_name(column: usize) -> String {
     format!("column{}", column + 1)
 }

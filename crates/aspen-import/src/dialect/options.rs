@@ -17,6 +17,8 @@ pub struct ReadOptions {
     pub comment: Option<u8>,
     /// Whether quotes are ordinary characters.
     pub no_quotes: bool,
+    /// Whether to keep an apostrophe before a formula, which an export adds.
+    pub exact: bool,
     /// Whether the first row is data. The columns are named `column1`, `column2` and so on.
     pub no_header: bool,
     /// The names of the columns, for a table without a header.
@@ -37,6 +39,7 @@ impl ReadOptions {
             self.skip_lines.map(|lines| format!("--skip-lines {lines}")),
             self.comment.map(|start| format!("--comment {}", char::from(start))),
             switch(self.no_quotes, "--no-quotes"),
+            switch(self.exact, "--exact"),
             switch(self.no_header, "--no-header"),
             (!self.columns.is_empty()).then(|| format!("--columns {}", self.columns.join(","))),
             switch(self.row_names, "--row-names"),

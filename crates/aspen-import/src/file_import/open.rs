@@ -49,6 +49,7 @@ pub(super) fn open(
         batch_records_max: settings.batch as usize,
         in_flight_max: settings.in_flight as usize,
         skip_bad_max: settings.skip_bad,
+        keep_last: settings.keep_last,
         done,
     };
     Ok((input, options, dialect))
@@ -70,6 +71,9 @@ fn columns(
         // An unreadable header matters only if it has to name columns.
         Some(Err(error)) if chosen.key.is_some() || !chosen.values.is_empty() => Err(error.clone()),
         None if dialect.has_header => Ok(Default::default()),
+        None if !settings.reading.no_header && dialect.has_unexpected_header(input) => {
+            Err("the first row looks like a header; pass --header, or else --no-header".to_owned())
+        }
         _ => Columns::unnamed(input.rows(dialect.layout), chosen),
     }
 }

@@ -25,6 +25,11 @@ pub struct ImportSettings {
     pub decimal_mark: Option<char>,
     /// The number of invalid lines that may be skipped.
     pub skip_bad: u64,
+    /// Whether to keep the last of different records with one key or id, instead of failing.
+    pub keep_last: bool,
+    /// Whether to import a last row that is labelled as a total. By default, it is skipped if it
+    /// has the sum of a column, and is otherwise an error.
+    pub keep_total_row: Option<bool>,
     /// Whether to remove the spaces around cells.
     pub trim: bool,
     /// The path of a collection, which is created if necessary. Without one, keys are imported.
@@ -79,6 +84,8 @@ impl ImportSettings {
             separator: None,
             decimal_mark: None,
             skip_bad: 0,
+            keep_last: false,
+            keep_total_row: None,
             trim: false,
             collection: None,
             namespace: Namespace::default(),

@@ -7,6 +7,7 @@ use aspen_layers::document::tabular::{
 };
 
 use super::column_advice::ColumnAdvice;
+use super::total_row;
 use crate::dialect::{Dialect, is_value, unique_names};
 use crate::import::{DocumentRows, ID_COLUMN, IMPORT_RECORD_BYTES_MAX, find_column};
 use crate::nulls::NullMarkers;
@@ -40,30 +41,48 @@ pub(super) fn survey(
     let mut advice = ColumnAdvice::new(&names, &nulls);
     let header =
         input.rows(dialect.layout).next().filter(|_| dialect.has_header).unwrap_or_default();
-    let (mut last, mut comment_line) = (Row::default(), None);
-    // Bad rows are reported later, with their line numbers.
-    let add = |record: FoundRecord| match record.content {
+    let (mut last, mut comment_line, mut totals) = (None, None, 0);
+    let mut add = |row: &Row| {
+        survey.add(row.cells());
+        advice.add(row);
+    };
+    // Bad rows are reported later, with their line numbers. The last row may be a total.
+    let add_all_but_last = |record: FoundRecord| match record.content {
         Ok(Content::Row(row)) if DocumentRows::check(&header, names.len(), &row).is_ok() => {
-            survey.add(row.cells());
-            advice.add(&row);
             let is_comment = row.cell(0).starts_with("# ")
                 || (row.cell(0).starts_with('#') && row.len() < names.len());
             comment_line = comment_line.or(is_comment.then_some(record.line));
-            last = row;
+            totals += u64::from(total_row::is_labelled(&row));
+            last.replace((record.line, row)).iter().for_each(|(_, before)| add(before));
             true
         }
         _ => settings.skip_bad > 0,
     };
-    let is_whole = read_rows(settings, input, dialect, observer, add)?;
+    let is_whole = read_rows(settings, input, dialect, observer, add_all_but_last)?;
+    let mut total_line = None;
+    if let Some((line, row)) = last {
+        // A label that other rows have too is a category.
+        let read = |add: &mut dyn FnMut(_) -> _| read_rows(settings, input, dialect, observer, add);
+        if is_whole && totals == 1 && total_row::is_skipped(line, &row, settings, read)? {
+            observer.warn(&[format!("line {line} is the total, and is not imported")]);
+            total_line = Some(line);
+        } else {
+            add(&row);
+        }
+    }
     let numeric = survey.numeric_columns();
     let schema = survey
         .finish()
         .map_err(|error| ImportError::Invalid(advice.explain(error, &numeric, is_whole)))?;
     observer.warn(&advice.warnings(&schema, settings));
-    observer.warn(&row_warnings(&last, comment_line));
+    if let Some(line) = comment_line {
+        observer.warn(&[format!(
+            "line {line} looks like a comment, but is imported unless you pass --comment '#'"
+        )]);
+    }
     observer.warn(&differences(&schema, existing));
     let (id, is_id_stored) = (id.map(str::to_owned), settings.id_field.is_some());
-    Ok(DocumentRows { schema, header, id, is_id_stored })
+    Ok(DocumentRows { schema, header, id, is_id_stored, total_line })
 }
 
 /// Passes rows to `add` while it returns true. Returns whether it has seen all of the input.
@@ -115,7 +134,8 @@ fn field_names(
     let is_confirmed = settings.header || header.cell(0) == ID_COLUMN;
     if let Some(doubt) = dialect.header_doubt(input).filter(|_| !is_confirmed) {
         let mut seen = BTreeSet::new();
-        if header.filled().any(|name| is_value(name) && !seen.insert(name)) {
+        let repeats_value = header.filled().any(|name| is_value(name) && !seen.insert(name));
+        if repeats_value || dialect.has_record_as_header(input) {
             return Err(format!("{doubt}, or else --header"));
         }
         warnings.push(doubt);
@@ -149,21 +169,6 @@ fn check_single_column(name: &str, input: &Input, layout: Layout) -> Result<(), 
         excerpt(name.as_bytes(), 80),
         other.unwrap_or_default()
     ))
-}
-
-/// Warns of rows that do not look like data.
-fn row_warnings(last: &Row, comment_line: Option<u64>) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if let Some(line) = comment_line {
-        warnings.push(format!(
-            "line {line} looks like a comment, but is imported unless you pass --comment '#'"
-        ));
-    }
-    let label = last.filled().next().unwrap_or_default().to_lowercase();
-    if matches!(label.trim_matches([' ', ':']), "total" | "totals" | "grand total" | "sum") {
-        warnings.push("the last row looks like a total, but is imported as a document".to_owned());
-    }
-    warnings
 }
 
 /// Warns of columns that will not match the fields of earlier documents.

@@ -13,8 +13,10 @@ const FORMULA_STARTS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
 pub struct TableOptions {
     /// What stands between two cells.
     pub separator: u8,
-    /// Put an apostrophe before what a spreadsheet would run as a formula. An import keeps it.
+    /// Begin a file with a byte order mark.
     pub is_for_spreadsheets: bool,
+    /// Put no apostrophe before what a spreadsheet would run as a formula.
+    pub is_exact: bool,
 }
 
 /// Encodes cells as one CSV record, whatever separated them in their table.
@@ -39,7 +41,7 @@ pub fn write_row(
         let cell = as_text(cell.as_ref()).inspect_err(|_| out.truncate(start))?;
         out.extend((index > 0).then_some(options.separator));
         let is_quoted = cell.contains(char::from(options.separator)) || needs_quotes(cell);
-        if options.is_for_spreadsheets && is_formula(cell) {
+        if !options.is_exact && is_formula(cell) {
             write_cell(&format!("'{cell}"), is_quoted, out);
         } else {
             write_cell(cell, is_quoted, out);
@@ -64,8 +66,15 @@ fn as_text(cell: &[u8]) -> Result<&str, RecordError> {
     }
 }
 
+/// Removes the apostrophe that [`write_row`] adds.
+pub(crate) fn unescape_formula(cell: &str) -> &str {
+    cell.strip_prefix('\'').filter(|rest| is_formula(rest)).unwrap_or(cell)
+}
+
 /// Whether a spreadsheet would compute a cell, or take it for a number that it is not (`+49 30`).
+/// Apostrophes before it do not count, so that escaping can be undone.
 fn is_formula(cell: &str) -> bool {
+    let cell = cell.trim_start_matches('\'');
     let is_number = cell.starts_with('-') && cell.parse().is_ok_and(f64::is_finite);
     cell.starts_with(FORMULA_STARTS) && !is_number
 }

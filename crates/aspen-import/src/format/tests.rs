@@ -8,8 +8,9 @@ use super::*;
 use crate::import::{Columns, RowConverter};
 use crate::reader::{Content, RecordReader, TextError};
 
-const COMMAS: TableOptions = TableOptions { separator: b',', is_for_spreadsheets: false };
-const TABS: TableOptions = TableOptions { separator: b'\t', is_for_spreadsheets: false };
+const COMMAS: TableOptions =
+    TableOptions { separator: b',', is_for_spreadsheets: false, is_exact: false };
+const TABS: TableOptions = TableOptions { separator: b'\t', ..COMMAS };
 
 fn options(format: Format) -> TableOptions {
     if format == Format::Tsv { TABS } else { COMMAS }
@@ -151,12 +152,10 @@ fn tables_quote_what_other_programs_would_misread() {
         "k,\"{\"\"a\"\":1,\"\"b\"\":2}\"\n"
     );
     assert_eq!(written(Format::Tsv, b"k", b"a;b"), "k\t\"a;b\"\n");
-    assert_eq!(written(Format::Tsv, b"k", b"=1+1"), "k\t=1+1\n");
 }
 
 #[test]
 fn spreadsheets_get_no_formulas() {
-    let options = TableOptions { is_for_spreadsheets: true, ..COMMAS };
     for (value, cell) in [
         ("=1+1", "'=1+1"),
         ("@SUM(1,2)", "\"'@SUM(1,2)\""),
@@ -164,10 +163,12 @@ fn spreadsheets_get_no_formulas() {
         ("-1+1", "'-1+1"),
         ("-12.5", "-12.5"),
         ("a=b", "a=b"),
+        ("'=1", "''=1"),
+        ("'a", "'a"),
     ] {
-        let mut out = Vec::new();
-        Format::Csv.write(b"k", value.as_bytes(), options, &mut out).unwrap();
-        assert_eq!(String::from_utf8(out).unwrap(), format!("k,{cell}\n"));
+        let row = format!("k,{cell}\n");
+        assert_eq!(written(Format::Csv, b"k", value.as_bytes()), row);
+        assert_eq!(parse(Format::Csv, &row), pair("k", value));
     }
 }
 

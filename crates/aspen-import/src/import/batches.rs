@@ -58,7 +58,7 @@ pub(super) struct Batch {
 pub(super) fn read(
     source: Source,
     options: &ImportOptions,
-    finds_duplicates: bool,
+    warns: bool,
     emit: &mut dyn FnMut(Batch) -> bool,
 ) -> Result<(), ImportError> {
     let Position { bytes, lines, .. } = options.done;
@@ -70,8 +70,8 @@ pub(super) fn read(
     let mut builder = BatchBuilder {
         options,
         rows: RowConverter::new(options.columns.clone()),
-        duplicates: finds_duplicates.then(Duplicates::default),
-        fields: finds_duplicates.then(DocumentWarnings::default),
+        duplicates: (warns || !options.keep_last).then(Duplicates::default),
+        fields: warns.then(DocumentWarnings::default),
         done: options.done,
         tail: Tail::default(),
         batch: Batch::default(),
@@ -112,9 +112,13 @@ impl BatchBuilder<'_> {
     /// Adds a record or leaves out a bad one; returns whether to go on.
     fn add(&mut self, record: FoundRecord, is_unterminated: bool) -> Result<bool, ImportError> {
         let line = record.line;
-        match self.parse(record, is_unterminated) {
+        let table = self.options.documents.as_ref().and_then(|import| import.table.as_ref());
+        if table.is_some_and(|table| table.total_line == Some(line)) {
+            return Ok(true);
+        }
+        let parsed = self.parse(record, is_unterminated);
+        match parsed.and_then(|parsed| self.check_duplicate(&parsed.0, line).map(|()| parsed)) {
             Ok((item, bytes)) => {
-                self.note_duplicate(&item, line);
                 if let (Some(fields), Some(import)) = (&mut self.fields, &self.options.documents) {
                     fields.check_names(&item, import.id_field.is_some() || import.table.is_some());
                     self.batch.warnings.append(&mut fields.warnings);
@@ -156,9 +160,6 @@ impl BatchBuilder<'_> {
                     ));
                 }
                 let (id, document) = table.document(&row)?;
-                if let Some(fields) = &mut self.fields {
-                    fields.check_numbers(&table.schema, &row, &document, line);
-                }
                 return Ok((documents.checked(id, document, line)?, table.document_bytes(&row)));
             }
             (Content::Text(text), None) => {
@@ -176,23 +177,32 @@ impl BatchBuilder<'_> {
         Ok((Item::Pair(key, value), bytes))
     }
 
-    fn note_duplicate(&mut self, item: &Item, line: u64) {
-        let Some(duplicates) = &mut self.duplicates else { return };
-        let (kind, name) = match item {
-            Item::Pair(key, _) => ("key", key.as_bytes()),
-            Item::Document(id, ..) => ("id", id.as_str().as_bytes()),
+    fn check_duplicate(&mut self, item: &Item, line: u64) -> Result<(), String> {
+        let Some(duplicates) = &mut self.duplicates else { return Ok(()) };
+        let (kind, name, content) = match item {
+            Item::Pair(key, value) => ("key", key.as_bytes(), (value.as_bytes(), None)),
+            Item::Document(id, json, _) => ("id", id.as_str().as_bytes(), (&[][..], Some(json))),
         };
-        match duplicates.insert(name, line) {
+        let name_text = || text::excerpt(name, 80);
+        match duplicates.insert(name, content, line) {
             Seen::New => {}
             Seen::Full => self.batch.warnings.push(duplicates.full_warning(line)),
-            Seen::At(earlier) => {
-                let name = text::excerpt(name, 80);
+            Seen::At(earlier) if !self.options.keep_last => {
+                return Err(format!(
+                    "line {earlier} has the same {kind}, {}; choose another column, or pass \
+                     --keep-last to keep the last of such records",
+                    name_text()
+                ));
+            }
+            Seen::At(earlier) | Seen::SameAt(earlier) => {
                 self.batch.replaced += 1;
                 self.batch.warnings.push(format!(
-                    "lines {earlier} and {line} have the same {kind}, {name}; the last one wins"
+                    "lines {earlier} and {line} have the same {kind}, {}; the last one wins",
+                    name_text()
                 ));
             }
         }
+        Ok(())
     }
 
     fn explained(&self, error: &TextError) -> String {

@@ -56,14 +56,8 @@ impl Columns {
         rows: impl Iterator<Item = Row>,
         chosen: ChosenColumns<'_>,
     ) -> Result<(Self, Vec<String>), String> {
-        let mut rows = rows.peekable();
-        let has = |row: &Row, name| row.cells().any(|cell| cell.eq_ignore_ascii_case(name));
-        let is_header = rows.peek().is_some_and(|row| has(row, "key") && has(row, "value"));
         let columns = Self::choose(&[], rows.map(|row| row.width()).max().unwrap_or(0), chosen)?;
-        let header = "the first row looks like a header, but is imported as a record unless you \
-                      pass --header";
-        let warnings = is_header.then(|| header.to_owned()).into_iter();
-        let warnings = warnings.chain(columns.omission(&[])).collect();
+        let warnings = Vec::from_iter(columns.omission(&[]));
         Ok((columns, warnings))
     }
 

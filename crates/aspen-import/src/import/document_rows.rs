@@ -18,6 +18,8 @@ pub(crate) struct DocumentRows {
     /// The name of the column that holds the ids.
     pub(crate) id: Option<String>,
     pub(crate) is_id_stored: bool,
+    /// The line of a row of totals, which is not imported.
+    pub(crate) total_line: Option<u64>,
 }
 
 impl DocumentRows {
@@ -89,6 +91,7 @@ pub(crate) fn explain_column(error: ColumnError) -> String {
     let flags = match error.problem {
         ColumnProblem::DecimalMark => "--decimal-point, --decimal-comma".to_owned(),
         ColumnProblem::MissingValue => format!("--null {}", shell_word(&error.cell)),
+        ColumnProblem::DayNumber => type_flag(&error.column, "float"),
         _ => "a --type and a decimal mark that fit,".to_owned(),
     };
     format!("{error}; pass {flags} or {}", type_flag(&error.column, "text"))

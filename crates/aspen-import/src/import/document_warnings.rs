@@ -1,25 +1,14 @@
-//! Warnings about fields that SQL hides, and about different cells that become one number.
+//! Warnings about fields that SQL hides.
 
-use std::collections::{BTreeSet, HashMap};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::collections::BTreeSet;
 
-use aspen_layers::document::tabular::TableSchema;
-use serde_json::{Number, Value as Json};
+use serde_json::Value as Json;
 
-use super::{ID_COLUMN, Item, type_flag};
-use crate::reader::Row;
-use crate::text::excerpt;
-
-/// How many distinct numbers are remembered, which bounds the table to 22 MB.
-const REMEMBERED_NUMBERS_MAX: usize = 400_000;
+use super::{ID_COLUMN, Item};
 
 /// Reports each field at most once.
 #[derive(Default)]
 pub(super) struct DocumentWarnings {
-    /// The hash of the first cell with each column and number, and its line.
-    spellings: HashMap<(usize, Number), (u64, u64), BuildHasherDefault<DefaultHasher>>,
-    merged_columns: BTreeSet<usize>,
-    has_reported_limit: bool,
     hidden_fields: BTreeSet<&'static str>,
     pub(super) warnings: Vec<String>,
 }
@@ -47,47 +36,6 @@ impl DocumentWarnings {
                 );
             }
             self.warnings.push(warning);
-        }
-    }
-
-    /// Looks for cells like `1.1` and `1.10` in one column.
-    pub(super) fn check_numbers(
-        &mut self,
-        schema: &TableSchema,
-        row: &Row,
-        document: &Json,
-        line: u64,
-    ) {
-        for (column, (name, _)) in schema.columns().enumerate() {
-            let Json::Number(number) = &document[name] else { continue };
-            if self.merged_columns.contains(&column) {
-                continue;
-            }
-            let (key, cell) = ((column, number.clone()), row.cell(column).trim());
-            let spelling = self.spellings.hasher().hash_one(cell);
-            match self.spellings.get(&key).copied() {
-                Some((other, earlier)) if other != spelling => {
-                    self.merged_columns.insert(column);
-                    self.warnings.push(format!(
-                        "column {name:?}: {:?} on line {line} and a different cell on line \
-                         {earlier} both become {number}; if they are codes, pass {}",
-                        excerpt(cell.as_bytes(), 40),
-                        type_flag(name, "text")
-                    ));
-                }
-                None if self.spellings.len() < REMEMBERED_NUMBERS_MAX => {
-                    self.spellings.insert(key, (spelling, line));
-                }
-                // Of two different cells with one number, at least one is not its printed form.
-                None if !self.has_reported_limit && number.to_string() != cell => {
-                    self.has_reported_limit = true;
-                    self.warnings.push(format!(
-                        "line {line}: from here on, cells that become one number, like 1.1 and \
-                         1.10, are reported only for the first {REMEMBERED_NUMBERS_MAX} numbers"
-                    ));
-                }
-                _ => {}
-            }
         }
     }
 }

@@ -163,7 +163,7 @@ impl RowConverter {
         }
         self.last_lines[usize::from(is_record)] = Some(line);
         if !self.is_values_full {
-            self.is_values_full = self.values.insert((value, is_record), line) == Seen::Full;
+            self.is_values_full = self.values.insert((value, is_record), (), line) == Seen::Full;
         }
         Ok(())
     }

@@ -45,6 +45,7 @@ fn options(format: Format) -> ImportOptions {
         batch_records_max: 3,
         in_flight_max: 4,
         skip_bad_max: 0,
+        keep_last: true,
         done: Position::default(),
     }
 }
@@ -71,8 +72,8 @@ async fn run(
 fn export_options(format: Format) -> ExportOptions {
     let (range, strip_bytes) = (KeyRange::all(), 0);
     let separator = format.separator().unwrap_or_default();
-    let table = TableOptions { separator, is_for_spreadsheets: false };
-    ExportOptions { format, table, range, strip_bytes, header: false, with_leased: false }
+    let table = TableOptions { separator, is_for_spreadsheets: false, is_exact: false };
+    ExportOptions { format, table, range, strip_bytes, header: false, with_leased: None }
 }
 
 async fn newest<S: KeyValueStore + 'static>(store: &Arc<S>) -> Snapshot {

@@ -125,7 +125,10 @@ impl CellFormats {
             }
             (Some(doubt), Some(_)) => doubt,
             (None, None) if self.unit == TimeUnit::Ns && cell.parse::<f64>().is_ok() => {
-                format!("time {cell} falls in 1970, because numbers are nanoseconds without --unit")
+                return Err(format!(
+                    "time {cell} would fall in 1970; pass --unit if it counts from then, or save \
+                     a spreadsheet's day numbers as dates"
+                ));
             }
             (None, _) => return Ok(()),
         };

@@ -90,6 +90,10 @@ impl PointReader {
         Ok((reader, input.file_bytes))
     }
 
+    pub(super) fn is_line_protocol(&self) -> bool {
+        self.rules.is_line_protocol
+    }
+
     /// How many bytes were read.
     pub(super) fn bytes(&self) -> u64 {
         self.records.bytes()

@@ -25,6 +25,8 @@ pub struct IngestSettings {
     pub decimal_mark: Option<char>,
     /// The number of invalid lines that may be skipped.
     pub skip_bad: u64,
+    /// Whether to keep the last of the points with one series and time, instead of failing.
+    pub keep_last: bool,
     /// The metric of points that name none, or the prefix for several value columns.
     pub metric: Option<String>,
     /// The column of times. It is detected by default.
@@ -35,7 +37,7 @@ pub struct IngestSettings {
     pub tag_column: Vec<String>,
     /// Whether no column is a tag by default.
     pub no_tags: bool,
-    /// The unit of numeric times. It is detected by default, or else nanoseconds.
+    /// The unit of numeric times. It is detected by default.
     pub unit: Option<TimeUnit>,
     /// The time zone of times without an offset, such as `Europe/Berlin`. The default is UTC.
     pub zone: Option<String>,
@@ -59,6 +61,7 @@ impl IngestSettings {
             separator: None,
             decimal_mark: None,
             skip_bad: 0,
+            keep_last: false,
             metric: None,
             time_column: None,
             value_column: Vec::new(),

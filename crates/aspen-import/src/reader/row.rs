@@ -9,6 +9,8 @@ pub(crate) struct TableStyle {
     pub(crate) is_trimmed: bool,
     /// Whether quotes enclose cells. Otherwise they are ordinary characters.
     pub(crate) has_quotes: bool,
+    /// Whether an apostrophe before a formula belongs to the cell.
+    pub(crate) is_exact: bool,
     /// The first character of lines that are not rows.
     pub(crate) comment: Option<u8>,
     /// The number of lines above the table.
@@ -21,6 +23,7 @@ impl TableStyle {
         separator: b',',
         is_trimmed: false,
         has_quotes: true,
+        is_exact: false,
         comment: None,
         skipped_lines: 0,
     };

@@ -3,6 +3,7 @@
 use std::str::Utf8Error;
 
 use super::row::{Row, TableStyle};
+use crate::format::unescape_formula;
 
 const NO_QUOTES: &str = "if the file does not quote its cells, pass --no-quotes";
 
@@ -180,7 +181,9 @@ impl RowParser {
             let cell = &self.text[text.len()..*end];
             text.push_str(std::str::from_utf8(cell).map_err(|error| not_utf8(cell, error))?);
         }
-        Ok(Row::new(text, self.ends))
+        let may_be_escaped = !self.style.is_exact && text.contains('\'');
+        let row = Row::new(text, self.ends);
+        Ok(if may_be_escaped { row.cells().map(unescape_formula).collect() } else { row })
     }
 }
 

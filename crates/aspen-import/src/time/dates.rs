@@ -32,11 +32,14 @@ pub(crate) fn detect_order(cells: &[String]) -> Option<DateOrder> {
     }
 }
 
-/// Parses `2024`, `20240304`, `202403041015` or `20240304101500`.
+/// Parses `2024`, `202403`, `20240304`, `202403041015` or `20240304101500`.
 pub(crate) fn compact(cell: &str) -> Option<i64> {
     let is_digits = cell.bytes().all(|byte| byte.is_ascii_digit());
     if is_digits && cell.len() == 4 {
         return read(&format!("{cell}-01"), DateOrder::Ymd);
+    }
+    if is_digits && cell.len() == 6 {
+        return compact(&format!("{cell}01"));
     }
     (is_digits && matches!(cell.len(), 8 | 12 | 14)).then_some(())?;
     COMPACT_YEARS.contains(&cell[..4].parse().ok()?).then_some(())?;

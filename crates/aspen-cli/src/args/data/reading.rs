@@ -19,6 +19,9 @@ pub(crate) struct ReadingArgs {
     /// Treat quotes in a table as ordinary characters.
     #[arg(long)]
     no_quotes: bool,
+    /// Keep the apostrophe in cells like '=A1, which an export adds so that they do not run.
+    #[arg(long)]
+    exact: bool,
     /// The first row is data. The columns are named column1, column2 and so on.
     #[arg(long)]
     no_header: bool,
@@ -41,6 +44,7 @@ impl ReadingArgs {
         options.skip_lines = self.skip_lines;
         options.comment = self.comment;
         options.no_quotes = self.no_quotes;
+        options.exact = self.exact;
         options.no_header = self.no_header;
         options.columns.clone_from(&self.columns);
         options.row_names = self.row_names;

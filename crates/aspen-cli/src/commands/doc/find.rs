@@ -85,8 +85,8 @@ pub(crate) async fn find(
             false => output.column("count", [Cell::json(count)]),
         };
     }
-    let limit = if args.all { u64::MAX } else { args.limit };
-    if !args.all {
+    let limit = output.limit(args.limit, args.all, 100).unwrap_or(u64::MAX);
+    if limit < u64::MAX {
         // One more tells whether there are more.
         query = query.limit(limit.saturating_add(1));
     }

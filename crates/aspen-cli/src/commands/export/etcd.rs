@@ -56,6 +56,8 @@ fn check_flags(args: &ExportArgs) -> Result<(), CliError> {
         ("--to", args.range.to.is_some()),
         ("--header", args.header),
         ("--with-leased", args.with_leased),
+        ("--without-leased", args.without_leased),
+        ("--exact", args.exact),
         ("--at", args.at.is_some()),
         ("--hex-keys", args.key.hex_keys),
     ];

@@ -49,14 +49,16 @@ async fn the_pinned_revision_is_the_one_that_is_exported() {
 
 /// A restored lock was held for ever: its key came back without the lease that ends it.
 #[tokio::test]
-async fn keys_of_leases_are_left_out_unless_asked_for() {
+async fn keys_that_expire_need_a_choice() {
     let (store, dir) = (Arc::new(MemoryStore::new()), tempfile::tempdir().unwrap());
     set(&store, "stays").await;
     let (key, value) = (Key::try_from("lock").unwrap(), Value::try_from("me").unwrap());
     let operations = vec![Operation::PutTtl { key, value, ttl_ms: 3_600_000 }];
     store.write(WriteCommand::Batch { operations }).await.unwrap();
     let path = dir.path().join("backup");
-    assert_eq!(export_to(&store, &path, "").await.unwrap(), "a\tstays\n");
+    let refused = export_to(&store, &path, "").await.unwrap_err().to_string();
+    assert!(refused.contains("key lock has a TTL"), "{refused}");
+    assert_eq!(export_to(&store, &path, "--without-leased").await.unwrap(), "a\tstays\n");
     let all = export_to(&store, &path, "--with-leased").await.unwrap();
     assert_eq!(all, "a\tstays\nlock\tme\n");
 }
@@ -91,7 +93,8 @@ async fn spreadsheets_learn_the_encoding_and_run_nothing() {
     let (store, dir) = (Arc::new(MemoryStore::new()), tempfile::tempdir().unwrap());
     set(&store, "=1+1").await;
     let path = dir.path().join("sheet");
-    assert_eq!(export_to(&store, &path, "").await.unwrap(), "a\t=1+1\n");
+    assert_eq!(export_to(&store, &path, "").await.unwrap(), "a\t'=1+1\n");
+    assert_eq!(export_to(&store, &path, "--exact").await.unwrap(), "a\t=1+1\n");
     let sheet = export_to(&store, &path, "--spreadsheet --header").await.unwrap();
     assert_eq!(sheet, "\u{feff}key\tvalue\na\t'=1+1\n");
 }

@@ -1,8 +1,8 @@
 //! The command `aspen kv scan`.
 
 use aspen_core::{
-    KeyRange, KeyValue, KeyValueStore, Projection, SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX,
-    ScanOrder, ScanPage, ScanRequest,
+    KeyRange, KeyValue, KeyValueStore, Projection, SCAN_RESULTS_DEFAULT, ScanOrder, ScanPage,
+    ScanRequest,
 };
 use serde_json::{Value as Json, json};
 
@@ -21,15 +21,8 @@ pub(crate) async fn scan(
     if args.count {
         return count(store, request, output).await;
     }
-    if args.all {
-        return scan_all(store, request, &args, output).await;
-    }
-    let page = store.scan_first(request).await?;
-    match output.is_json() {
-        true => output.json(&page_json(&page, &args))?,
-        false => print_entries(&page.entries, &args, output)?,
-    }
-    if page.cursor.is_some() && !output.is_json() {
+    let limit = output.limit(args.limit, args.all, SCAN_RESULTS_DEFAULT.into());
+    if scan_pages(store, request, limit.unwrap_or(u64::MAX), &args, output).await? {
         output.remark("there are more keys; use --all or a larger --limit");
     }
     Ok(())
@@ -68,18 +61,8 @@ fn first_request(args: &ScanArgs) -> Result<ScanRequest, CliError> {
     if args.count {
         request.projection = Projection::CountOnly;
     }
-    request.limit = match args.limit {
-        None => SCAN_RESULTS_DEFAULT,
-        Some(limit) if args.all => page_limit(limit),
-        Some(limit) => u32::try_from(limit).unwrap_or(u32::MAX),
-    };
     request.validate()?;
     Ok(request)
-}
-
-/// As many results as are left, at most a page.
-fn page_limit(left: u64) -> u32 {
-    u32::try_from(left).unwrap_or(u32::MAX).min(SCAN_RESULTS_MAX)
 }
 
 async fn count(
@@ -96,31 +79,41 @@ async fn count(
     }
 }
 
-/// Reads all pages at the first one's revision; as JSON, one entry a line.
-async fn scan_all(
+/// Prints up to `limit` entries of one revision, and returns whether there are more.
+async fn scan_pages(
     store: &dyn KeyValueStore,
     mut request: ScanRequest,
+    limit: u64,
     args: &ScanArgs,
     output: &mut Output,
-) -> Result<(), CliError> {
-    let mut left = args.limit.unwrap_or(u64::MAX);
+) -> Result<bool, CliError> {
+    // One JSON object holds all entries. It is written in parts, so that memory stays bounded.
+    let (is_one_object, mut count) = (output.is_json() && !args.all, 0);
     loop {
-        request.limit = page_limit(left).min(request.limit.max(SCAN_RESULTS_DEFAULT));
-        let page = next_page(store, &request, left).await?;
-        match output.is_json() {
-            true => {
-                page.entries.iter().try_for_each(|entry| output.json(&entry_json(entry, args)))?
+        request.limit = SCAN_RESULTS_DEFAULT.min((limit - count).try_into().unwrap_or(u32::MAX));
+        let page = next_page(store, &request, limit - count).await?;
+        let mut entries = page.entries.iter().map(|entry| entry_json(entry, args));
+        if is_one_object {
+            if request.cursor.is_none() {
+                let revision = json!(text::revision(page.revision));
+                output.raw(format!(r#"{{"revision":{revision},"entries":["#).as_bytes())?;
             }
-            false => print_entries(&page.entries, args, output)?,
+            for (at, entry) in (count..).zip(entries) {
+                output.raw(format!("{}{entry}", if at > 0 { "," } else { "" }).as_bytes())?;
+            }
+        } else if output.is_json() {
+            entries.try_for_each(|entry| output.json(&entry))?;
+        } else {
+            print_entries(&page.entries, args, output)?;
         }
-        left = left.saturating_sub(page.entries.len() as u64);
-        match page.cursor {
-            Some(cursor) if left > 0 => request.cursor = Some(cursor),
-            Some(_) => {
-                output.remark("there are more keys; use a larger --limit");
-                return Ok(());
+        count += page.entries.len() as u64;
+        request.cursor = page.cursor;
+        let more = request.cursor.is_some();
+        if !more || count >= limit {
+            if is_one_object {
+                output.raw_line(format!(r#"],"count":{count},"more":{more}}}"#).as_bytes())?;
             }
-            None => return Ok(()),
+            return Ok(more);
         }
     }
 }
@@ -159,16 +152,6 @@ fn print_entries(
         row
     });
     output.rows(ENTRY_COLUMNS, rows)
-}
-
-fn page_json(page: &ScanPage, args: &ScanArgs) -> Json {
-    let entries: Vec<Json> = page.entries.iter().map(|entry| entry_json(entry, args)).collect();
-    json!({
-        "revision": text::revision(page.revision),
-        "count": page.count,
-        "more": page.cursor.is_some(),
-        "entries": entries,
-    })
 }
 
 fn entry_json(entry: &KeyValue, args: &ScanArgs) -> Json {

@@ -155,7 +155,15 @@ async fn scans_page_count_and_reverse() {
     let all = aspen(&store, &["scan", "--all", "--limit", "3", "--keys-only", "--json"]).await.0;
     assert_eq!(all.lines().count(), 3);
     assert!(aspen(&store, &["scan"]).await.0.contains("a/3"));
-    assert_eq!(aspen(&store, &["scan", "--limit", "10001"]).await.1, 2);
+    for n in 0..2_500 {
+        store
+            .set(format!("c/{n}").as_str().try_into().unwrap(), "".try_into().unwrap())
+            .await
+            .unwrap();
+    }
+    let all = json(&store, &["scan", "c/"]).await;
+    assert_eq!((all["entries"].as_array().unwrap().len(), &all["more"]), (2_500, &json!(false)));
+    assert_eq!(json(&store, &["scan", "c/", "--limit", "1001"]).await["count"], 1_001);
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ fn canned(columns: &[&str], rows: Vec<Vec<SqlValue>>) -> Canned {
         revision: Revision::new(7),
         columns: columns.iter().map(|name| (*name).to_owned()).collect(),
         rows: rows.into_iter().map(SqlRow).collect(),
-        truncated: true,
+        truncated: false,
     };
     Canned { answer: Ok(reply), asked: Mutex::default() }
 }
@@ -86,7 +86,7 @@ async fn json_has_rows_with_names() {
     });
     assert_eq!(found["rows"], json!([row]));
     assert_eq!(found["columns"], json!(["a", "b", "c", "d", "e", "a_2"]));
-    assert_eq!((&found["revision"], &found["truncated"]), (&json!(7), &json!(true)));
+    assert_eq!((&found["revision"], &found["truncated"]), (&json!(7), &json!(false)));
 }
 
 #[tokio::test]
@@ -98,7 +98,10 @@ async fn options_become_limits_of_the_request() {
     let expected = SqlRequest { query: "q".into(), rows_max: 5, timeout_ms: 2_000, consistency };
     assert_eq!(asked, expected);
     aspen(&store, &["q"]).await;
-    assert_eq!(store.asked.lock().unwrap().take(), Some(SqlRequest::new("q")));
+    assert_eq!(
+        store.asked.lock().unwrap().take(),
+        Some(SqlRequest { rows_max: SQL_ROWS_MAX, ..SqlRequest::new("q") })
+    );
     assert_eq!(aspen(&store, &["q", "--timeout", "31s"]).await.1, 2);
     assert_eq!(store.asked.lock().unwrap().take(), None);
 }

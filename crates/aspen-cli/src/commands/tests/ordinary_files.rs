@@ -35,6 +35,12 @@ async fn unambiguous_files_need_no_flag() {
         ("a,b,b\n1,x,y\n", json!([{"a": 1, "b": "x", "b_2": "y"}])),
         ("a,b,,\n1,2,x,\n", json!([{"a": 1, "b": 2, "column3": "x"}])),
         ("a,b,\n1,2, \n", json!([{"a": 1, "b": 2}])),
+        ("v\n3.9\n3.10\n", json!([{"v": "3.9"}, {"v": "3.10"}])),
+        ("os_version\n22.10\n", json!([{"os_version": "22.10"}])),
+        ("price\n3.9\n3.50\n", json!([{"price": 3.9}, {"price": 3.5}])),
+        ("id,n\n1,$5\n2,$6\nTotal,$11\n", json!([{"id": 1, "n": "$5"}, {"id": 2, "n": "$6"}])),
+        ("a,n\nTotal,1\nTotal,1\n", json!([{"a": "Total", "n": 1}, {"a": "Total", "n": 1}])),
+        ("land,2019,2021\nNL,17,18\n", json!([{"land": "NL", "2019": 17, "2021": 18}])),
         (",x\n0,5\n", json!([{"column1": 0, "x": 5}])),
         ("#,name\n1,a;b\n", json!([{"#": 1, "name": "a;b"}])),
         ("#rgb,n\n#f00,1\nred,2\n", json!([{"#rgb": "#f00", "n": 1}, {"#rgb": "red", "n": 2}])),
@@ -58,6 +64,14 @@ async fn a_refusal_names_the_flag_that_loads_the_file() {
         (b"name\nDoe, J\n", "--separator none", json!([{"name": "Doe, J"}])),
         (b"a,b\nx,1,2\n", "--row-names", json!([{"column1": "x", "a": 1, "b": 2}])),
         (b"a,b\n1,2,x\n", "--extra-columns", json!([{"a": 1, "b": 2, "column3": "x"}])),
+        (
+            b"x,3\ny,4\n",
+            "--no-header",
+            json!([{"column1": "x", "column2": 3}, {"column1": "y", "column2": 4}]),
+        ),
+        (b"a,n\nx,1\nTotal,7\n", "--total-row skip", json!([{"a": "x", "n": 1}])),
+        (b"due_date\n36892\n", "--type due_date=float", json!([{"due_date": 36892.0}])),
+        (b"_id,n\na,1\na,2\n", "--keep-last", json!([{"n": 2}])),
         (b"0,0\n", "--no-header", json!([{"column1": 0, "column2": 0}])),
         (b"a,b\n1,\"x\n", "--no-quotes", json!([{"a": 1, "b": "\"x"}])),
         (
@@ -84,7 +98,6 @@ async fn a_warning_names_the_flag_that_changes_the_result() {
         ("a, b\n1,x\n2, y\n", "--trim", json!([{"a": 1, "b": "x"}, {"a": 2, "b": "y"}])),
         ("oak\nelm\n", "--no-header", json!([{"column1": "oak"}, {"column1": "elm"}])),
         ("m\n01\n11\n", "--type m=integer", json!([{"m": 1}, {"m": 11}])),
-        ("v\n1.1\n1.10\n", "--type v=text", json!([{"v": "1.1"}, {"v": "1.10"}])),
         ("a,b\n1,2\n# end\n", "--comment '#'", json!([{"a": 1, "b": 2}])),
         ("{\"_id\":\"k\"}\n{\"_id\":\"k\"}\n", "--id-field _id", json!([{"_id": "k"}])),
     ] {
@@ -102,7 +115,6 @@ async fn only_losses_cause_warnings() {
     for (content, flags, expected) in [
         ("c,n\nNA,1\nNL,NA\n", "--null NA", "text column \"c\""),
         ("c,n\nx,1\n", "--null m=NA", "names no column"),
-        ("v\n07\n7\n", "--type v=integer", "both become 7"),
         ("v\n1\n\n2\n", "", "line 3 is an empty row"),
     ] {
         let (_, warnings) = imported(content.as_bytes(), flags).await.unwrap();
@@ -160,4 +172,18 @@ async fn points_are_read_with_the_same_flags() {
         assert_eq!(listed, format!("metric,tags {series} "));
         assert_eq!(shell.column("ts query m t --from 2019 --points", "value").await, json!([4]));
     }
+}
+
+#[tokio::test]
+async fn points_that_would_be_lost_or_misdated_are_refused() {
+    let shell = Shell::new();
+    shell.ok("ts create m").await;
+    for (rows, cause) in [("2024-03-05,10\n2024-03-05,10\n", "--keep-last"), ("45356,1\n", "1970")]
+    {
+        shell.write("a", format!("date,n\n{rows}"));
+        shell.fails("ts ingest m ~/a", cause).await;
+    }
+    shell.write("a", "date,n\n202403,1\n202404,2\n");
+    shell.ok("ts ingest m ~/a").await;
+    assert_eq!(shell.column("ts query m n --from 2024-04 --points", "value").await, json!([2]));
 }

@@ -115,18 +115,10 @@ async fn an_exported_table_comes_back_equal() {
     shell.ok("export ~/b.csv --collection a").await;
     shell.ok("import ~/b.csv --collection b").await;
     assert_eq!(shell.ok("doc find a --json").await, shell.ok("doc find b --json").await);
-    shell.ok("export ~/c.csv --collection b --no-ids").await;
+    shell.ok("export ~/c.csv --collection b --no-ids --exact").await;
     assert_eq!(shell.read("c.csv"), csv);
     shell.ok("export ~/c.csv --collection b --no-ids --spreadsheet").await;
     assert_eq!(shell.read("c.csv"), format!("\u{feff}{}", csv.replace('=', "'=")));
-}
-
-#[tokio::test]
-async fn formatted_numbers_and_totals_cause_warnings() {
-    let shell = Shell::new();
-    shell.write("a.csv", "item,price\nnut,$5\nTotal,$5\n");
-    let (_, warnings) = shell.run("import ~/a.csv --collection c").await.unwrap();
-    assert!(warnings.contains("\"$5\" is not a number") && warnings.contains("like a total"));
 }
 
 #[tokio::test]
@@ -136,10 +128,10 @@ async fn doubtful_tables_get_a_message_that_names_the_cause() {
     shell.ok("import ~/a.csv --collection c").await;
     for (table, expected) in [
         ("zip\n00501\n", "integer in the collection"),
-        ("code\n2310009E13\n1\n", "if they are codes"),
+        ("code\n2310009E13\n1\n", "versions or codes"),
         ("k\tv\na\t1.250\n", "decimal point"),
         ("v\n0.33333333333333333333\n", "lose digits"),
-        ("due_date,n\n36892,1\n", "day numbers"),
+        ("item,price\nnut,$5\n", "\"$5\" is not a number"),
         ("Name,name\na,b\n", "only in case"),
     ] {
         shell.write("a.csv", table);

@@ -39,6 +39,7 @@ fn settings(args: IngestArgs) -> IngestSettings {
     settings.nulls = args.nulls;
     settings.separator = args.separator;
     settings.skip_bad = args.skip_bad;
+    settings.keep_last = args.keep_last;
     settings.metric = args.metric;
     settings.time_column = args.time_column;
     settings.value_column = args.value_column;

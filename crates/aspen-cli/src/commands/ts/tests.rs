@@ -266,7 +266,8 @@ async fn points_that_overwrite_each_other_are_counted() {
     let store = Arc::new(MemoryStore::new());
     text(&store, "ts create m").await;
     let (_dir, path) = file("a.csv", "metric,time,value\na,1,1\nb,1,2\na,1,3\n");
-    assert_eq!(parsed(&store, &format!("ts ingest m {path} --unit s")).await["replaced"], 1);
+    let ingest = format!("ts ingest m {path} --unit s --keep-last");
+    assert_eq!(parsed(&store, &ingest).await["replaced"], 1);
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ mod fields;
 mod number;
 mod schema;
 mod survey;
+mod versions;
 
 pub use fields::FieldSurvey;
 pub use number::parse_number;
@@ -40,6 +41,9 @@ pub enum ColumnProblem {
     /// Add the cell to [`TypeOptions::nulls`].
     #[error("is among numbers, and may stand for a missing value")]
     MissingValue,
+    /// Save the column as dates, or set its type.
+    #[error("seems to be a spreadsheet's day number; format the column as dates before saving")]
+    DayNumber,
     /// The cell cannot be stored as this type without changing it.
     #[error("does not fit the type {0}")]
     Misfit(ColumnType),

@@ -68,7 +68,6 @@ async fn doubtful_tables_are_imported_with_a_warning() {
         ("key,value,note\na,1,x\n", "--header", "--value-column \"value\"", "a=1,x"),
         ("k,v,note\na,1,x\n", "--header --value-column v", "not imported: \"note\"", "a=1"),
         ("k,a,b\nx,1\n", "--header", "line 2 has 2 of 3 cells", "x=1,"),
-        ("key,value\n", "", "looks like a header", "key=value"),
         ("k, v\na, 1\n", "--header", "spaces around cells are removed", "a=1"),
         ("k,v\nk,v\n", "--header", "line 2 repeats the header", "k=v"),
         ("k,v\n\u{feff}a,1\n", "--header", "line 2 begins with a byte order", "\u{feff}a=1"),
@@ -88,6 +87,9 @@ async fn tables_that_would_lose_cells_are_refused() {
     for (content, flags, problem) in [
         ("sku,name,price\nM4,Screw,1\nM5,Nu", "csv --header", "line 3: the last row has 2 of 3"),
         ("sku,name,price\nM5,Nu", "csv --header", "seems to be cut off"),
+        ("key,value\n", "csv", "looks like a header"),
+        ("sku,price\nM4,1\n", "csv", "looks like a header"),
+        ("a,1\nb,2\na,3\n", "csv", "line 3: line 1 has the same key, a"),
         ("M4,Screw,1\nM5,Nu", "csv", "seems to be cut off"),
         ("a,\"1,2\"\nb,1,2\n", "csv", "line 2: this row and line 1 have different numbers"),
         ("k,v\na,1\n", "csv --header --key-column id", "the header has only [\"k\", \"v\"]"),
@@ -130,9 +132,9 @@ aspen: lines 3 and 5 have the same key, a; the last one wins
 imported 5 records, 3 of them overwritten by a later line
 ";
     let content = b"a,1\nb,2\na,3\nb,4\na,5\n";
-    let (printed, stored) = imported(content, "csv --batch 2").await.unwrap();
+    let (printed, stored) = imported(content, "csv --batch 2 --keep-last").await.unwrap();
     assert_eq!((&*printed, stored), (expected, vec!["a=5".to_owned(), "b=4".to_owned()]));
-    let (preview, _) = imported(content, "csv --dry-run").await.unwrap();
+    let (preview, _) = imported(content, "csv --dry-run --keep-last").await.unwrap();
     assert_eq!(preview.matches("the last one wins").count(), 3, "{preview}");
 }
 

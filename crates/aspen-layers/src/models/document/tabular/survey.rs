@@ -6,6 +6,7 @@ use aspen_core::InvalidRequest;
 
 use super::number::{finite, is_decorated, is_lossy, is_plain_integer};
 use super::schema::{TypedColumn, boolean, is_null};
+use super::versions::VersionEvidence;
 use super::{ColumnError, ColumnProblem, ColumnType, TABLE_COLUMNS_MAX, TableSchema, excerpt};
 
 /// Common spellings of a missing value.
@@ -55,6 +56,10 @@ pub(super) struct Evidence {
     numbers: u64,
     /// Numbers within [`SERIAL_DATES`].
     serials: u64,
+    serial: Option<String>,
+    versions: VersionEvidence,
+    /// Whether a cell is like `12E3`. Scientific notation has one digit before the exponent.
+    has_code: bool,
     booleans: u64,
     words: u64,
     word: Option<String>,
@@ -109,8 +114,21 @@ impl TypeSurvey {
     ///
     /// # Errors
     /// If a column is ambiguous.
-    pub fn finish(self) -> Result<TableSchema, ColumnError> {
-        let (usual, mut columns, mut notes) = (self.usual_mark(), Vec::new(), Vec::new());
+    pub fn finish(mut self) -> Result<TableSchema, ColumnError> {
+        let mut notes = Vec::new();
+        for (index, (name, evidence)) in self.columns.iter().enumerate() {
+            if self.options.types.contains_key(&index) || !self.is_numeric(index) {
+                continue;
+            }
+            if let Some(cell) = evidence.serial_date(name) {
+                return Err(ColumnProblem::DayNumber.at(name, cell));
+            }
+            if evidence.versions.shows_versions(name) || evidence.has_code && !evidence.has_point {
+                notes.push(format!("column {name:?} is text, because it has versions or codes"));
+                self.options.types.insert(index, ColumnType::Text);
+            }
+        }
+        let (usual, mut columns) = (self.usual_mark(), Vec::new());
         for (index, (name, evidence)) in self.columns.iter().enumerate() {
             let chosen = self.options.types.get(&index).copied();
             let (mut kind, mut mark) = (chosen.unwrap_or_else(|| evidence.kind('.')), '.');
@@ -138,7 +156,7 @@ impl TypeSurvey {
                 notes.push(format!("column {name:?} is text, because {word:?} is not a number"));
             }
             if chosen.is_none()
-                && let Some(doubt) = evidence.doubt(name, kind, self.options.decimal_mark.or(usual))
+                && let Some(doubt) = evidence.doubt(kind, self.options.decimal_mark.or(usual))
             {
                 notes.push(format!("column {name:?} {doubt}"));
             }
@@ -208,7 +226,14 @@ impl Evidence {
         let Some(number) = point.or(comma) else { return false };
         let has_comma = cell.contains(',');
         self.numbers += 1;
-        self.serials += u64::from(SERIAL_DATES.contains(&number));
+        if SERIAL_DATES.contains(&number) {
+            self.serials += 1;
+            self.serial.get_or_insert_with(|| excerpt(cell));
+        }
+        self.versions.add(cell);
+        self.has_code |= cell.split_once(['e', 'E']).is_some_and(|(first, rest)| {
+            first.len() > 1 && first.bytes().chain(rest.bytes()).all(|byte| byte.is_ascii_digit())
+        });
         if is_lossy(cell, number) {
             let is_integer = is_plain_integer(cell);
             self.has_long_integer |= is_integer;
@@ -240,31 +265,26 @@ impl Evidence {
     }
 
     /// Describes how a column of numbers may not be what it was meant to be.
-    fn doubt(&self, name: &str, kind: ColumnType, mark: Option<char>) -> Option<&'static str> {
+    fn doubt(&self, kind: ColumnType, mark: Option<char>) -> Option<&'static str> {
         let has_fraction = self.has_point || self.has_comma;
         if self.numbers == 0 || self.words + self.booleans > 0 {
             None
         } else if kind == ColumnType::Text {
             (has_fraction || self.has_exponent)
                 .then_some("is text, because floats would lose digits of its numbers")
-        } else if self.has_serial_dates(name) {
-            Some(
-                "seems to hold a spreadsheet's day numbers; to keep the dates, format it as dates \
-                 before saving",
-            )
-        } else if self.has_exponent && !has_fraction {
-            Some("has cells like 12E3, which are read as floats; make it text if they are codes")
         } else {
             (mark.is_none() && self.point.is_none() && self.unclear_point.is_some())
                 .then_some("has cells like 1.250, which are read with a decimal point")
         }
     }
 
-    fn has_serial_dates(&self, name: &str) -> bool {
+    fn serial_date(&self, name: &str) -> Option<&String> {
         let name = name.to_lowercase();
         let mut words = name.split(|character: char| !character.is_alphabetic());
-        self.serials == self.numbers
-            && words.any(|word| word.ends_with("date") || matches!(word, "day" | "month" | "year"))
+        // `sales_per_day` is no date, and neither is `update`.
+        let is_date = matches!(name.trim(), "day" | "month" | "year")
+            || words.any(|word| matches!(word.strip_suffix("date"), Some(start) if !matches!(start, "up" | "candi" | "man")));
+        self.serial.as_ref().filter(|_| is_date && self.serials == self.numbers)
     }
 
     pub(super) fn kind(&self, mark: char) -> ColumnType {
