@@ -22,12 +22,14 @@ fn api(scope: &Scope) -> Outcome<Verdict> {
     }
     install_packages()?;
     exec::run(in_crate("npm").args(["run", "lint"]))?;
-    run_tests(&["api", "pages", "transactions", "commits", "access", "server"])
+    run_tests(&["api", "pages", "transactions", "commits", "access", "server"], "")
 }
 
 fn console(_: &Scope) -> Outcome<Verdict> {
     install_packages()?;
-    run_tests(&["console", "openapi", "clients"])
+    run_tests(&["console", "openapi", "clients"], "chromium")?;
+    // Exact numbers depend on a recent feature of JavaScript.
+    run_tests(&["console"], "firefox")
 }
 
 fn install_packages() -> Outcome {
@@ -36,7 +38,7 @@ fn install_packages() -> Outcome {
     exec::run(in_crate("npm").arg("ci").args(options))
 }
 
-fn run_tests(names: &[&str]) -> Outcome<Verdict> {
+fn run_tests(names: &[&str], browser: &str) -> Outcome<Verdict> {
     // The other tests build the programs in the same way, so this usually has nothing to do.
     exec::run(&mut cargo(["build", "--workspace", "--tests"]))?;
     let mut node = in_crate("node");
@@ -45,7 +47,7 @@ fn run_tests(names: &[&str]) -> Outcome<Verdict> {
     node.args(["--test-reporter-destination=stdout", "--test-reporter=junit"]);
     node.arg("--test-reporter-destination").arg(&report);
     node.args(names.iter().map(|name| format!("tests/{name}.test.js")));
-    node.env("ASPEN_BIN", workspace::target().join("debug"));
+    node.env("ASPEN_BIN", workspace::target().join("debug")).env("ASPEN_TEST_BROWSER", browser);
     skips::run_with_report(&mut node, &report).map(|()| Verdict::Passed)
 }
 

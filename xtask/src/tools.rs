@@ -8,7 +8,7 @@ use crate::failure::{Failure, Outcome};
 const FROM_CARGO: [&str; 3] = ["cargo-nextest", "cargo-deny", "cargo-deb"];
 
 /// Programs of the system, each with the Debian package that has it.
-const FROM_SYSTEM: [(&str, &str); 24] = [
+const FROM_SYSTEM: [(&str, &str); 25] = [
     ("c++", "g++"),
     ("chromium", "chromium"),
     ("curl", "curl"),
@@ -17,6 +17,7 @@ const FROM_SYSTEM: [(&str, &str); 24] = [
     ("etcd", "etcd-server"),
     ("etcdctl", "etcd-client"),
     ("etcdutl", "etcd-server"),
+    ("firefox-esr", "firefox-esr"),
     ("git", "git"),
     ("ip", "iproute2"),
     ("jq", "jq"),

@@ -1,11 +1,15 @@
-// The console in Chromium.
+// The console in Chromium, or in Firefox if `ASPEN_TEST_BROWSER` is `firefox`.
 
 import axe from "axe-core";
-import { chromium } from "playwright-core";
+import { chromium, firefox } from "playwright-core";
 import { lines, PATIENCE_MS, run } from "./cluster.js";
 
 export async function launch() {
-  const executablePath = process.env.CHROMIUM ?? (await run("which", ["chromium"])).stdout.trim();
+  const which = async (program) => (await run("which", [program])).stdout.trim();
+  // This channel drives an unpatched Firefox.
+  if (process.env.ASPEN_TEST_BROWSER === "firefox")
+    return firefox.launch({ channel: "moz-firefox", executablePath: await which("firefox-esr") });
+  const executablePath = process.env.CHROMIUM ?? (await which("chromium"));
   return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
 }
 
@@ -13,7 +17,9 @@ export async function launch() {
 export async function startConsole(browser, cluster, ...flags) {
   const child = cluster.spawn("aspen", ["ui", ...flags], "ignore");
   const link = await lines(child.stdout)();
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
+  // Firefox cannot emulate these.
+  const media = { colorScheme: null, contrast: null, forcedColors: null, reducedMotion: null };
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, ...media });
   page.setDefaultTimeout(PATIENCE_MS);
   const faults = [];
   page.on("pageerror", (error) => faults.push(error.stack));
@@ -32,11 +38,11 @@ export async function startConsole(browser, cluster, ...flags) {
 export async function audit(page) {
   const findings = [];
   await page.evaluate(axe.source);
-  for (const colorScheme of ["dark", "light"]) {
-    await page.emulateMedia({ colorScheme });
+  for (const theme of ["Dark", "Light"]) {
+    await page.evaluate(`document.documentElement.dataset.theme = "${theme}"`);
     const { violations } = await page.evaluate("axe.run({ preload: false })");
     for (const { id, nodes } of violations)
-      findings.push(...nodes.map(({ html }) => `${colorScheme} ${id}: ${html.slice(0, 120)}`));
+      findings.push(...nodes.map(({ html }) => `${theme} ${id}: ${html.slice(0, 120)}`));
   }
   return findings;
 }

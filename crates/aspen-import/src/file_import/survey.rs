@@ -49,8 +49,7 @@ pub(super) fn survey(
     // Bad rows are reported later, with their line numbers. The last row may be a total.
     let add_all_but_last = |record: FoundRecord| match record.content {
         Ok(Content::Row(row)) if DocumentRows::check(&header, names.len(), &row).is_ok() => {
-            let is_comment = row.cell(0).starts_with("# ")
-                || (row.cell(0).starts_with('#') && row.len() < names.len());
+            let is_comment = row.cell(0).starts_with('#') && row.len() < names.len();
             comment_line = comment_line.or(is_comment.then_some(record.line));
             totals += u64::from(total_row::is_labelled(&row));
             last.replace((record.line, row)).iter().for_each(|(_, before)| add(before));
@@ -59,6 +58,10 @@ pub(super) fn survey(
         _ => settings.skip_bad > 0,
     };
     let is_whole = read_rows(settings, input, dialect, observer, add_all_but_last)?;
+    if let Some(line) = comment_line.filter(|_| settings.reading.comment.is_none()) {
+        let problem = "it looks like a comment; pass --comment '#', or else add its missing cells";
+        return Err(ImportError::invalid_line(line, problem));
+    }
     let mut total_line = None;
     if let Some((line, row)) = last {
         // A label that other rows have too is a category.
@@ -75,11 +78,6 @@ pub(super) fn survey(
         .finish()
         .map_err(|error| ImportError::Invalid(advice.explain(error, &numeric, is_whole)))?;
     observer.warn(&advice.warnings(&schema, settings));
-    if let Some(line) = comment_line {
-        observer.warn(&[format!(
-            "line {line} looks like a comment, but is imported unless you pass --comment '#'"
-        )]);
-    }
     observer.warn(&differences(&schema, existing));
     let (id, is_id_stored) = (id.map(str::to_owned), settings.id_field.is_some());
     Ok(DocumentRows { schema, header, id, is_id_stored, total_line })

@@ -47,7 +47,8 @@ pub(super) fn parse(text: &str) -> Result<PastMoment, CliError> {
     }
     let time = unambiguous_time(text);
     if time.is_some_and(Time::may_be_local) {
-        eprintln!("aspen: warning: --at {text} is read as UTC; for local time, add the offset");
+        let problem = format!("--at {text} may be local time or UTC; add its offset, or Z for UTC");
+        return Err(CliError::Invalid(problem));
     }
     time.and_then(Time::unix_ms).map(PastMoment::Time).ok_or_else(|| {
         CliError::Invalid(format!(

@@ -72,6 +72,7 @@ async fn a_refusal_names_the_flag_that_loads_the_file() {
         (b"a,n\nx,1\nTotal,7\n", "--total-row skip", json!([{"a": "x", "n": 1}])),
         (b"due_date\n36892\n", "--type due_date=float", json!([{"due_date": 36892.0}])),
         (b"_id,n\na,1\na,2\n", "--keep-last", json!([{"n": 2}])),
+        (b"a,b\n1,2\n# end\n", "--comment '#'", json!([{"a": 1, "b": 2}])),
         (b"0,0\n", "--no-header", json!([{"column1": 0, "column2": 0}])),
         (b"a,b\n1,\"x\n", "--no-quotes", json!([{"a": 1, "b": "\"x"}])),
         (
@@ -82,7 +83,7 @@ async fn a_refusal_names_the_flag_that_loads_the_file() {
     ] {
         let refusal = imported(content, "").await.expect_err(flag);
         assert!(refusal.contains(flag), "{refusal}");
-        assert_eq!(imported(content, flag).await.unwrap().0, expected);
+        assert_eq!(imported(content, &flag.replace('\'', "")).await.unwrap().0, expected);
     }
 }
 
@@ -98,7 +99,6 @@ async fn a_warning_names_the_flag_that_changes_the_result() {
         ("a, b\n1,x\n2, y\n", "--trim", json!([{"a": 1, "b": "x"}, {"a": 2, "b": "y"}])),
         ("oak\nelm\n", "--no-header", json!([{"column1": "oak"}, {"column1": "elm"}])),
         ("m\n01\n11\n", "--type m=integer", json!([{"m": 1}, {"m": 11}])),
-        ("a,b\n1,2\n# end\n", "--comment '#'", json!([{"a": 1, "b": 2}])),
         ("{\"_id\":\"k\"}\n{\"_id\":\"k\"}\n", "--id-field _id", json!([{"_id": "k"}])),
     ] {
         let (_, warnings) = imported(content.as_bytes(), "").await.unwrap();

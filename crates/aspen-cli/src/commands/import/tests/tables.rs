@@ -69,7 +69,6 @@ async fn doubtful_tables_are_imported_with_a_warning() {
         ("k,v,note\na,1,x\n", "--header --value-column v", "not imported: \"note\"", "a=1"),
         ("k,a,b\nx,1\n", "--header", "line 2 has 2 of 3 cells", "x=1,"),
         ("k, v\na, 1\n", "--header", "spaces around cells are removed", "a=1"),
-        ("k,v\nk,v\n", "--header", "line 2 repeats the header", "k=v"),
         ("k,v\n\u{feff}a,1\n", "--header", "line 2 begins with a byte order", "\u{feff}a=1"),
         ("k,v,\na,1,x\n", "--header --value-column 3", "not imported: \"v\"", "a=x"),
     ] {
@@ -87,6 +86,7 @@ async fn tables_that_would_lose_cells_are_refused() {
     for (content, flags, problem) in [
         ("sku,name,price\nM4,Screw,1\nM5,Nu", "csv --header", "line 3: the last row has 2 of 3"),
         ("sku,name,price\nM5,Nu", "csv --header", "seems to be cut off"),
+        ("k,v\nk,v\n", "csv --header", "line 2: the header is repeated"),
         ("key,value\n", "csv", "looks like a header"),
         ("sku,price\nM4,1\n", "csv", "looks like a header"),
         ("a,1\nb,2\na,3\n", "csv", "line 3: line 1 has the same key, a"),
