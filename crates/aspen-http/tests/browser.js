@@ -6,7 +6,7 @@ import { lines, PATIENCE_MS, run } from "./cluster.js";
 
 export async function launch() {
   const which = async (program) => (await run("which", [program])).stdout.trim();
-  // This channel drives an unpatched Firefox.
+  // This channel drives an unpatched Firefox. Playwright 1.65 needs a newer one than Debian has.
   if (process.env.ASPEN_TEST_BROWSER === "firefox")
     return firefox.launch({ channel: "moz-firefox", executablePath: await which("firefox-esr") });
   const executablePath = process.env.CHROMIUM ?? (await which("chromium"));
@@ -17,9 +17,7 @@ export async function launch() {
 export async function startConsole(browser, cluster, ...flags) {
   const child = cluster.spawn("aspen", ["ui", ...flags], "ignore");
   const link = await lines(child.stdout)();
-  // Firefox cannot emulate these.
-  const media = { colorScheme: null, contrast: null, forcedColors: null, reducedMotion: null };
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, ...media });
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
   page.setDefaultTimeout(PATIENCE_MS);
   const faults = [];
   page.on("pageerror", (error) => faults.push(error.stack));
