@@ -207,7 +207,9 @@ pub(super) fn sql_value(indexed: Element, kind: Option<FieldKind>) -> Option<Sql
         Element::Bool(truth) => SqlValue::Integer(truth.into()),
         Element::String(text) => SqlValue::Text(text),
         Element::Tuple(number) => match (integer_of(&number), number.elements()) {
-            (Some(integer), _) => SqlValue::Integer(integer.try_into().ok()?),
+            (Some(integer), _) => {
+                i64::try_from(integer).map_or(SqlValue::Real(integer as f64), SqlValue::Integer)
+            }
             (None, [Element::Double(real)]) => SqlValue::Real(*real),
             _ => return None,
         },
@@ -218,12 +220,9 @@ pub(super) fn sql_value(indexed: Element, kind: Option<FieldKind>) -> Option<Sql
 fn pack_value(value: &SqlValue) -> Option<Vec<u8>> {
     pack(match value {
         SqlValue::Integer(integer) => Element::Tuple(integer_tuple((*integer).into())),
-        // SQL shows a document's integers in this range as text.
+        // SQL rounds a document's integers in this range, and the index does not.
         SqlValue::Real(real) if (i64::MAX as f64..=u64::MAX as f64).contains(real) => return None,
         SqlValue::Real(real) => Element::Tuple(float_tuple(*real)),
-        SqlValue::Text(text) if text.parse().is_ok_and(|it: u64| it > i64::MAX as u64) => {
-            return None;
-        }
         SqlValue::Text(text) => text.as_str().into(),
         SqlValue::Null | SqlValue::Blob(_) => return None,
     })

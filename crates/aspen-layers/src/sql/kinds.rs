@@ -20,6 +20,8 @@ pub(super) fn value(kind: FieldKind, json: &str) -> SqlValue {
     let is_text = json.starts_with('"');
     let is_shown_as_stored = match &stored {
         SqlValue::Text(_) => is_text && !kind.is_numeric(),
+        // It may be an integer that does not fit.
+        SqlValue::Real(real) if real.abs() >= i64::MAX as f64 => false,
         _ => kind != FieldKind::Float32,
     };
     let form = (!is_shown_as_stored).then(|| kind.form(&serde_json::from_str::<Json>(json).ok()?));
@@ -29,14 +31,6 @@ pub(super) fn value(kind: FieldKind, json: &str) -> SqlValue {
         SqlValue::Text(digits) if let Ok(integer) = digits.parse() => SqlValue::Integer(integer),
         _ if kind == FieldKind::Float32 => text.parse().map_or(stored, SqlValue::Real),
         _ => SqlValue::of_decimal(&text),
-    }
-}
-
-/// Converts JSON as `->>` does, except that an integer that a float would round becomes text.
-pub(super) fn unrounded(json: &str) -> SqlValue {
-    match to_sql(json) {
-        SqlValue::Real(_) if json.bytes().all(|byte| byte.is_ascii_digit()) => json.into(),
-        value => value,
     }
 }
 

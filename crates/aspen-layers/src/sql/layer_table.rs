@@ -255,9 +255,7 @@ impl LayerTable {
     }
 
     fn value(&self, column: usize, json: &str) -> SqlValue {
-        self.kinds
-            .get(&column)
-            .map_or_else(|| kinds::unrounded(json), |kind| kinds::value(*kind, json))
+        self.kinds.get(&column).map_or_else(|| to_sql(json), |kind| kinds::value(*kind, json))
     }
 
     /// Gives the fields that a row lacks the values that a model would read.

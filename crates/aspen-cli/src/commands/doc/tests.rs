@@ -250,7 +250,7 @@ async fn lines_become_documents_and_bad_ones_are_named() {
     assert_eq!(ok(&store, &["doc", "get", "issues", "20"]).await, "{\"key\":20}\n");
     std::fs::write(&path, "{\"key\": \"20\"}\n{\"key\": 20}\n").unwrap();
     let same_id = "imported 2 records, 1 of them overwritten by a later line\n";
-    assert_eq!(ok(&store, &with_ids).await, same_id);
+    assert_eq!(ok(&store, &[&with_ids[..], &["--keep-last"]].concat()).await, same_id);
     // Only the transaction can tell which line has a value that is taken.
     std::fs::write(&path, "{\"title\": \"a\"}\n{\"title\": \"b\"}\n{\"title\": \"a\"}\n").unwrap();
     let (code, message) = refused(&store, &import).await;

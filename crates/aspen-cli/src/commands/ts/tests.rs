@@ -97,12 +97,13 @@ async fn lines_that_are_no_points_are_named() {
         r#"{"metric": "cpu", "time": 4, "value": 1, "host": "a"}"#,
     ];
     let (_dir, path) = file("points.jsonl", &lines.join("\n"));
-    let (message, code) = failure(&store, &format!("ts ingest m {path}")).await;
+    let (message, code) = failure(&store, &format!("ts ingest m {path} --unit ns")).await;
     assert!(message.starts_with("nothing was stored: line 2: "), "{message}");
     assert_eq!(code, 2);
-    let done = parsed(&store, &format!("ts ingest m {path} --skip-bad 3")).await;
+    let done = parsed(&store, &format!("ts ingest m {path} --unit ns --skip-bad 3")).await;
     assert_eq!(done, json!({"points": 1, "too_old": 0, "skipped": 3, "replaced": 0}));
-    let done = parsed(&store, &format!("ts ingest m {path} --skip-bad 3 --metric other")).await;
+    let done =
+        parsed(&store, &format!("ts ingest m {path} --unit ns --skip-bad 3 --metric other")).await;
     assert_eq!(done["points"], 2);
     let repeated = r#"{"metric": "cpu", "time": 1, "value": 1, "tags": {"a": "1", "a": "2"}}"#;
     let (_dir, path) = file("points.jsonl", repeated);

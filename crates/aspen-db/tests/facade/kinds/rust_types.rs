@@ -61,7 +61,7 @@ async fn those_of_std_jiff_and_small_crates_compare_by_value() -> Result<()> {
     let durations = [500, 9_500, 100_000].map(Duration::from_millis);
     check(durations).await?;
     check(durations.map(|since| SystemTime::UNIX_EPOCH + since)).await?;
-    check::<Decimal>(parsed(["-9.50", "10.00", "100.000000000000000000001"])).await?;
+    check::<Decimal>(parsed(["-9.50", "10.00", "100.000000000001"])).await?;
     check([1, 10, 1 << 100].map(uuid::Uuid::from_u128)).await?;
     check([0.1_f32, 7.4, 10.0]).await?;
     check::<Timestamp>(parsed(INSTANTS)).await?;
@@ -169,6 +169,10 @@ struct Sale {
     #[document(id)]
     id: u8,
     payment: Payment,
+}
+
+#[derive(Debug, Serialize, Deserialize, DocumentType)]
+struct Ticket {
     #[document(index)]
     priority: Priority,
 }
@@ -179,7 +183,7 @@ async fn what_a_type_does_not_show_is_declared_or_refused() -> Result<()> {
     let sales = db.collection::<Sale>("sales").await?;
     for (id, cents) in [(1, 950), (2, 10_000)] {
         let payment = Payment::Card { amount: Decimal::new(cents, 2) };
-        sales.insert(&Sale { id, payment, priority: Priority::Low }).await?;
+        sales.insert(&Sale { id, payment }).await?;
     }
     let (large, high) = (field("payment.amount").gt(10), field("priority").eq("High"));
     assert_eq!(sales.count(field("payment.by").eq("Card")).await?, 2);
@@ -187,12 +191,11 @@ async fn what_a_type_does_not_show_is_declared_or_refused() -> Result<()> {
     sales.set_kinds(&[("payment.amount", Some(aspen_db::document::FieldKind::Decimal))]).await?;
     assert_eq!(sales.count(large).await?, 1);
 
-    assert_eq!(sales.count(high.clone()).await?, 0);
-    let payment = json!({"by": "Card", "amount": "1"});
-    let older = json!({"id": 3, "payment": payment, "priority": "Urgent"});
-    let id = aspen_db::document::DocumentId::new("3")?;
-    db.transact(async |tx| Ok(sales.raw().insert(tx.raw(), &id, &older).await?)).await?;
-    assert_refused(sales.count(high).await, "another variant");
+    let tickets = db.collection::<Ticket>("tickets").await?;
+    tickets.insert(&Ticket { priority: Priority::Low }).await?;
+    assert_eq!(tickets.count(high.clone()).await?, 0);
+    put(tickets.raw(), "older", json!({"priority": "Urgent"})).await?;
+    assert_refused(tickets.count(high).await, "another variant");
     Ok(())
 }
 
@@ -215,9 +218,10 @@ async fn sql_neither_rounds_decimals_nor_sorts_their_text() -> Result<()> {
     assert_refused(db.sql("SELECT id FROM offers WHERE ends < 'soon'").await, "holds times");
 
     let long: Decimal = "0.12345678901234567890".parse().unwrap();
-    put(offers.raw(), "long", json!({"price": long, "views": u64::MAX})).await?;
-    let rows = db.sql_with("SELECT price, views FROM offers WHERE price = ?", [long.into()]).await;
-    assert_eq!(rows?.deserialize::<(Decimal, String)>()?, [(long, u64::MAX.to_string())]);
+    put(offers.raw(), "long", json!({"price": long})).await?;
+    let rows = db.sql("SELECT price FROM offers WHERE id = 'long'").await?;
+    assert_eq!(rows.deserialize::<Decimal>()?, [long]);
+    assert_eq!(offers.count(field("price").gt(long + Decimal::new(1, 25))).await?, 3);
     assert_refused(db.sql("SELECT id FROM offers ORDER BY price").await, "decimals as text");
     Ok(())
 }

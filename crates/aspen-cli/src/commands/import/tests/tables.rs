@@ -39,7 +39,7 @@ async fn files_keep_their_meaning_however_they_were_saved() {
     for (content, flags, expected) in [
         (
             "\u{feff}No;Name;Price\r\nM4;Bolt, M;0,05\r\nK7;\"Rope; 5 m\";1\r\nK7;Rope;2\r\n",
-            "csv --header",
+            "csv --header --keep-last",
             &["K7=Rope,2", "M4=\"Bolt, M\",\"0,05\""][..],
         ),
         ("\u{feff}\"A, long\",12,blue\r\nB,7,red\r\n", "csv", &["A, long=12,blue", "B=7,red"]),
@@ -94,7 +94,7 @@ async fn tables_that_would_lose_cells_are_refused() {
         ("a,\"1,2\"\nb,1,2\n", "csv", "line 2: this row and line 1 have different numbers"),
         ("k,v\na,1\n", "csv --header --key-column id", "the header has only [\"k\", \"v\"]"),
         ("k,v,v\na,1,2\n", "csv --header --value-column v", "several columns have this name"),
-        ("k,v\na,1\n", "csv --key-column v", "or a name with --header"),
+        ("k,v\na,1\n", "csv --no-header --key-column v", "or a name with --header"),
         ("k,v\na,1\n", "csv --header --value-column k", "choose another with --key-column"),
         ("k,v,\na,1,x\n", "csv --header", "pass its number to --value-column"),
         ("a,1\n", "csv --value-column 3", "line 1: there is no column 3"),
