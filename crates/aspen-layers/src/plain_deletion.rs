@@ -115,12 +115,15 @@ impl PlainDeletion {
     /// Checks the writes among operations that run as they are written.
     ///
     /// # Errors
-    /// [`ReadError::Invalid`] if one would change a layer's keys; otherwise the error of a read.
+    /// [`ReadError::Invalid`] if one would change a layer's keys or leave the namespace;
+    /// otherwise the error of a read.
     pub async fn check_operations(
         namespace: &Namespace,
         transaction: &aspen_core::Transaction,
         store: &dyn KeyValueStore,
     ) -> Result<(), ReadError> {
+        let prefix = Prefix::new(namespace.join(""));
+        transaction.compares.iter().try_for_each(|compare| prefix.check_key(&compare.key))?;
         for operation in transaction.success.iter().chain(&transaction.failure) {
             match operation {
                 Operation::DeleteRange { range } => {
@@ -131,8 +134,12 @@ impl PlainDeletion {
                 | Operation::PutTtl { key, .. }
                 | Operation::PutVersionstamped { key, .. }
                 | Operation::Atomic { key, .. }
-                | Operation::Delete { key } => check_plain_write(key)?,
-                Operation::Get { .. } | Operation::Scan { .. } => {}
+                | Operation::Delete { key } => {
+                    prefix.check_key(key)?;
+                    check_plain_write(key)?;
+                }
+                Operation::Get { key } => prefix.check_key(key)?,
+                Operation::Scan { range, .. } => prefix.check_range(range)?,
             }
         }
         Ok(())

@@ -7,8 +7,8 @@ use aspen_client::Client;
 use aspen_core::request::sql::{SqlPaging, SqlStatement};
 use aspen_core::{
     Consistency, Revision, SQL_QUERY_BYTES_MAX, SQL_ROWS_DEFAULT, SQL_ROWS_MAX,
-    SQL_TIMEOUT_MS_DEFAULT, SQL_TIMEOUT_MS_MAX, SqlParameters, SqlQuery, SqlReply, SqlRequest,
-    SqlValue,
+    SQL_TIMEOUT_MS_DEFAULT, SQL_TIMEOUT_MS_MAX, SqlError, SqlParameters, SqlQuery, SqlReply,
+    SqlRequest, SqlValue,
 };
 use aspen_layers::Namespace;
 use aspen_text::Dialect;
@@ -43,13 +43,18 @@ async fn run(
     let mut statement = statement(namespace, args, limit, timeout)?;
     let (mut count, mut warned) = (0, BTreeSet::new());
     loop {
-        let page = aspen_layers::sql::execute(store, &statement).await?;
+        let page = aspen_layers::sql::execute(store, &statement).await;
+        let is_large = match &page {
+            Ok(page) => page.reply.truncated,
+            Err(error) => matches!(error, SqlError::TooManyBytes { .. }),
+        };
         // Most results fit in one reply, which is faster without pages.
-        if page.reply.truncated && limit.is_none() && statement.paging == SqlPaging::Off {
+        if is_large && limit.is_none() && statement.paging == SqlPaging::Off {
             statement.paging = SqlPaging::Streaming;
             statement.request.timeout_ms = timeout.map_or(SQL_TIMEOUT_MS_MAX, input::milliseconds);
             continue;
         }
+        let page = page?;
         count += page.reply.rows.len();
         if output.is_json() {
             output.json(&Dialect::Cli.sql_page(&page))?;

@@ -185,3 +185,17 @@ async fn a_feed_delivers_the_writes_of_a_migration() -> Result<()> {
     assert!(change.previous_error().unwrap().contains("price"));
     Ok(())
 }
+
+#[tokio::test]
+async fn duplicates_under_a_new_kind_can_be_repaired_after_reopening() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let by_price = DocumentIndex::new("by_price").field("price").unique();
+    let open =
+        async || db.raw_collection("c", CollectionOptions::default().index(by_price.clone())).await;
+    put(&open().await?, "a", json!({"price": "1.0"})).await?;
+    put(&open().await?, "b", json!({"price": "1.00"})).await?;
+    assert_refused(db.collection::<Offer>("c").await, "duplicate");
+    put(&open().await?, "b", json!({"price": "2"})).await?;
+    assert_eq!(db.collection::<Offer>("c").await?.count(field("price").gt(1)).await?, 1);
+    Ok(())
+}

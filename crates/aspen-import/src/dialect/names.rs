@@ -6,6 +6,11 @@ use aspen_layers::document::tabular::is_missing;
 
 use crate::reader::Row;
 
+/// Words that are much likelier to name a column than to be data.
+const COMMON_NAMES: &str = "address age amount category city code count country date description \
+    email id item key label name price product quantity region sku status time title type value \
+    year zone";
+
 /// Returns whether a cell looks like a number, an amount or a date.
 pub(crate) fn is_value(cell: &str) -> bool {
     let characters = cell.chars().filter(|character| character.is_alphanumeric());
@@ -25,36 +30,42 @@ pub(super) fn is_header(row: &Row, below: &[Row]) -> bool {
     !row.filled().any(is_value) && (0..row.width()).any(heads_values)
 }
 
-/// Like [`is_header`], but not for keys such as `user/1`, whose first value may just be text.
+/// Returns whether a row of keys and values is a header. The first of a few settings may just be
+/// text, and keys such as `user/1` are no names.
 pub(super) fn is_plain_header(row: &Row, below: &[Row]) -> bool {
-    let has = |name| row.cells().any(|cell| cell.eq_ignore_ascii_case(name));
     let is_plain = |cell: &str| cell.chars().all(|it| it.is_alphabetic() || " _()".contains(it));
-    (has("key") && has("value")) || (row.cells().all(is_plain) && is_header(row, below))
+    row.cells().all(is_plain)
+        && (row.cells().skip(1).any(is_common_name) || below.len() >= 5 && is_header(row, below))
 }
 
-/// Returns whether a row has a value of the same form as most cells below it. Columns that are
-/// numbered in order, or named by years or dates above other numbers, do not count.
+/// Returns whether a row has no usual name, and a value of the same form as most cells below it.
 pub(super) fn is_record(row: &Row, below: &[Row]) -> bool {
-    let values = || (0..row.width()).filter(|column| is_value(row.cell(*column)));
-    let numbers: Vec<Option<i32>> = values().map(|at| row.cell(at).trim().parse().ok()).collect();
-    let is_next = |[one, next]: &[Option<i32>; 2]| {
-        one.is_some() && one.map(|it| it.saturating_add(1)) == *next
-    };
-    let is_numbered = numbers.len() > 1 && numbers.array_windows().all(is_next);
     let is_like_below = |column: usize| {
         let own = form(row.cell(column));
-        2 * below.iter().filter(|row| form(row.cell(column)) == own).count() > below.len()
+        let alike = below.iter().filter(|row| form(row.cell(column)) == own);
+        own.is_some() && 2 * alike.count() > below.len()
     };
-    (!is_numbered || is_value(row.cell(0))) && values().any(is_like_below)
+    // pandas writes an empty name above the numbers of its rows.
+    !row.cell(0).is_empty()
+        && !row.cells().any(is_common_name)
+        && (0..row.width()).any(is_like_below)
 }
 
-/// Returns what a cell has in common with others of its kind, such as dates.
-fn form(cell: &str) -> String {
-    match cell.trim().parse::<f64>() {
-        Ok(year) if cell.trim().len() == 4 && (1800.0..2200.0).contains(&year) => "year".into(),
+fn is_common_name(cell: &str) -> bool {
+    COMMON_NAMES.split(' ').any(|name| name.eq_ignore_ascii_case(cell.trim()))
+}
+
+/// Returns what a value has in common with others of its kind, or `None` for ordinary text.
+fn form(cell: &str) -> Option<String> {
+    let cell = cell.trim().to_lowercase();
+    Some(match cell.parse::<f64>() {
+        _ if cell.parse::<bool>().is_ok() => "boolean".into(),
+        _ if cell.find('@').is_some_and(|at| at > 0 && cell[at..].contains('.')) => "email".into(),
+        _ if !is_value(&cell) => return None,
+        Ok(year) if cell.len() == 4 && (1800.0..2200.0).contains(&year) => "year".into(),
         Ok(_) => "number".into(),
-        Err(_) => cell.chars().filter(|it| !it.is_ascii_digit()).collect::<String>() + "#",
-    }
+        Err(_) => cell.chars().filter(|it| !it.is_ascii_digit()).collect(),
+    })
 }
 
 pub(super) fn positional_name(column: usize) -> String {

@@ -27,8 +27,8 @@ pub struct ImportSettings {
     pub skip_bad: u64,
     /// Whether to keep the last of different records with one key or id, instead of failing.
     pub keep_last: bool,
-    /// Whether to import a last row that is labelled as a total. By default, it is skipped if it
-    /// has the sum of a column, and is otherwise an error.
+    /// Whether to import a row that is labelled as a total. By default, it is skipped if its
+    /// numbers are sums, and is an error if that is unclear.
     pub keep_total_row: Option<bool>,
     /// Whether to remove the spaces around cells.
     pub trim: bool,

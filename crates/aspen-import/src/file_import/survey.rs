@@ -41,32 +41,36 @@ pub(super) fn survey(
     let mut advice = ColumnAdvice::new(&names, &nulls);
     let header =
         input.rows(dialect.layout).next().filter(|_| dialect.has_header).unwrap_or_default();
-    let (mut last, mut comment_line, mut totals) = (None, None, 0);
+    let (mut labelled, mut comment_line, mut labels) = (None, None, 0);
     let mut add = |row: &Row| {
         survey.add(row.cells());
         advice.add(row);
     };
-    // Bad rows are reported later, with their line numbers. The last row may be a total.
-    let add_all_but_last = |record: FoundRecord| match record.content {
+    // Bad rows are reported later, with their line numbers.
+    let add_all_but_total = |record: FoundRecord| match record.content {
         Ok(Content::Row(row)) if DocumentRows::check(&header, names.len(), &row).is_ok() => {
             let is_comment = row.cell(0).starts_with('#') && row.len() < names.len();
             comment_line = comment_line.or(is_comment.then_some(record.line));
-            totals += u64::from(total_row::is_labelled(&row));
-            last.replace((record.line, row)).iter().for_each(|(_, before)| add(before));
+            let is_labelled = total_row::is_labelled(&row);
+            labels += u64::from(is_labelled);
+            match is_labelled && labelled.is_none() {
+                true => labelled = Some((record.line, row)),
+                false => add(&row),
+            }
             true
         }
         _ => settings.skip_bad > 0,
     };
-    let is_whole = read_rows(settings, input, dialect, observer, add_all_but_last)?;
+    let is_whole = read_rows(settings, input, dialect, observer, add_all_but_total)?;
     if let Some(line) = comment_line.filter(|_| settings.reading.comment.is_none()) {
         let problem = "it looks like a comment; pass --comment '#', or else add its missing cells";
         return Err(ImportError::invalid_line(line, problem));
     }
     let mut total_line = None;
-    if let Some((line, row)) = last {
+    if let Some((line, row)) = labelled {
         // A label that other rows have too is a category.
         let read = |add: &mut dyn FnMut(_) -> _| read_rows(settings, input, dialect, observer, add);
-        if is_whole && totals == 1 && total_row::is_skipped(line, &row, settings, read)? {
+        if is_whole && labels == 1 && total_row::is_skipped(line, &row, settings, read)? {
             observer.warn(&[format!("line {line} is the total, and is not imported")]);
             total_line = Some(line);
         } else {

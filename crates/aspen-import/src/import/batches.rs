@@ -3,6 +3,7 @@
 use std::io::BufRead;
 
 use aspen_core::{Key, Value};
+use aspen_layers::check_plain_write;
 
 use super::document_warnings::DocumentWarnings;
 use super::rows::{RAW, RowConverter};
@@ -172,6 +173,7 @@ impl BatchBuilder<'_> {
         }
         let key = [&self.options.prefix[..], &record.key].concat();
         let key = Key::new(key).map_err(|error| error.to_string())?;
+        check_plain_write(&key).map_err(|error| error.to_string())?;
         let value = Value::new(record.value).map_err(|error| error.to_string())?;
         let bytes = key.as_bytes().len() + value.len();
         Ok((Item::Pair(key, value), bytes))

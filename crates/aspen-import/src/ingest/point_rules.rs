@@ -59,6 +59,13 @@ impl PointRules {
             input = input.with_full_sample()?;
             let doubt =
                 dialect.header_doubt(&input).filter(|_| cells.iter().copied().any(is_value));
+            // Choosing the column of times confirms the header.
+            let is_confirmed = settings.time_column.is_some();
+            if let Some(doubt) =
+                doubt.as_ref().filter(|_| !is_confirmed && dialect.has_record_as_header(&input))
+            {
+                return Err(unclear(format!("{doubt}, or else --time-column")));
+            }
             let chosen = column_choice::choose(&input, &dialect, names.as_ref(), &nulls, settings);
             let (columns, note) = chosen.map_err(|problem| match &doubt {
                 Some(doubt) => unclear(format!("{problem}; {doubt}")),

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use aspen_core::{SqlError, SqlRow};
+use aspen_core::SqlRow;
 use async_trait::async_trait;
 use clap::Parser;
 use serde_json::{Value as Json, json};

@@ -41,6 +41,9 @@ async fn unambiguous_files_need_no_flag() {
         ("id,n\n1,$5\n2,$6\nTotal,$11\n", json!([{"id": 1, "n": "$5"}, {"id": 2, "n": "$6"}])),
         ("a,n\nTotal,1\nTotal,1\n", json!([{"a": "Total", "n": 1}, {"a": "Total", "n": 1}])),
         ("land,2019,2021\nNL,17,18\n", json!([{"land": "NL", "2019": 17, "2021": 18}])),
+        ("cost\n9.5\n3.10\n", json!([{"cost": 9.5}, {"cost": 3.1}])),
+        ("a,n\nx,2\nTotal sales,2\nnote,\n", json!([{"a": "x", "n": 2}, {"a": "note", "n": null}])),
+        ("name,0.5\napi,12.5\n", json!([{"name": "api", "0.5": 12.5}])),
         (",x\n0,5\n", json!([{"column1": 0, "x": 5}])),
         ("#,name\n1,a;b\n", json!([{"#": 1, "name": "a;b"}])),
         ("#rgb,n\n#f00,1\nred,2\n", json!([{"#rgb": "#f00", "n": 1}, {"#rgb": "red", "n": 2}])),
@@ -183,7 +186,24 @@ async fn points_that_would_be_lost_or_misdated_are_refused() {
         shell.write("a", format!("date,n\n{rows}"));
         shell.fails("ts ingest m ~/a", cause).await;
     }
+    shell.write("a", "2024-03-01,5\n2024-03-02,7\n");
+    shell.fails("ts ingest m ~/a", "--no-header").await;
     shell.write("a", "date,n\n202403,1\n202404,2\n");
     shell.ok("ts ingest m ~/a").await;
     assert_eq!(shell.column("ts query m n --from 2024-04 --points", "value").await, json!([2]));
+}
+
+#[tokio::test]
+async fn a_query_without_a_start_covers_what_is_retained_or_fails() {
+    let shell = Shell::new();
+    let now = aspen_core::runtime::unix_time_ms() / 1_000;
+    shell.write("a", format!("time,n\n{},1\n{now},2\n", now - 3 * 86_400));
+    for (name, flags) in [("hours", ""), ("points", "--no-rollups")] {
+        shell.ok(&format!("ts create {name} --retain 1d {flags}")).await;
+        shell.ok(&format!("ts ingest {name} ~/a")).await;
+    }
+    let sum = "n --aggregate sum --format csv";
+    assert!(shell.ok(&format!("ts query hours {sum}")).await.ends_with(",3.0\n"));
+    shell.fails(&format!("ts query hours {sum} --window 5m"), "retention has removed").await;
+    assert!(shell.ok(&format!("ts query points {sum} --window 1y")).await.ends_with(",2.0\n"));
 }

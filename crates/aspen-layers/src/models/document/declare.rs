@@ -71,13 +71,26 @@ impl Collection {
     /// that the model lacks.
     #[boxed]
     pub async fn declare(&self, indexes: &[DocumentIndex]) -> Result<(), DocumentError> {
-        let mut indexes = indexes.to_vec();
+        let (mut indexes, before) = (indexes.to_vec(), self.opened().declared.clone());
         if let Some(model) = &self.model {
             indexes = model.stored_indexes(&indexes)?;
             let all = [self.options().indexes, indexes.clone()].concat();
             unless_denied(self.change_declared(&|declared| model.teach(declared, &all)).await)?;
         }
-        self.update_indexes(&indexes).await
+        let taught = self.opened().declared.clone();
+        let updated = self.update_indexes(&indexes).await;
+        if taught != before && updated.as_ref().is_err_and(|it| it.kind() == ErrorKind::Conflict) {
+            // The duplicates must be repaired through a handle that can still be opened.
+            let forget = |declared: &mut Declared| {
+                if *declared == taught {
+                    declared.clone_from(&before);
+                }
+                Ok(())
+            };
+            self.change_declared(&forget).await?;
+            self.update_indexes(&[]).await?;
+        }
+        updated
     }
 
     async fn change_declared(

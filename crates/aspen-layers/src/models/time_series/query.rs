@@ -168,14 +168,6 @@ impl Query {
         self.from_ns..self.to_ns
     }
 
-    /// Returns the first time from which a window is not cut.
-    fn whole_window_from(&self, at_ns: i64) -> i64 {
-        match self.windows.size {
-            WindowSize::Whole => at_ns,
-            _ => self.windows.at(at_ns - 1).end.min(self.to_ns),
-        }
-    }
-
     /// Returns the window of a time in the query's range.
     fn window_at(&self, at_ns: i64) -> Range<i64> {
         overlap(&self.windows.at(at_ns), &self.times())

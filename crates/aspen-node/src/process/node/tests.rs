@@ -91,9 +91,10 @@ async fn fill(database: &Database) {
         let options = TimeSeriesOptions { retention_ns: Some(1), ..TimeSeriesOptions::default() };
         let points = layer.create(name, options).await.unwrap();
         let mut batch = PointBatch::new();
+        // The points lie in the future, so that the write itself does not expire them.
         for host in ["a", "b"] {
             let series = Series::new("load", [("host", host)]).unwrap();
-            batch.push(&series, Point { at_ns: 1_000, value: 1.0 }).unwrap();
+            batch.push(&series, Point { at_ns: i64::MAX / 4, value: 1.0 }).unwrap();
         }
         points.ingest(batch).await.unwrap();
     }
@@ -111,7 +112,7 @@ async fn process_everything_can_be_removed_from_a_full_disk() {
 
     let (documents, layer) = (Collections::default(), TimeSeriesLayer::new(&database));
     let points = layer.open("kept").await.unwrap();
-    assert!(points.expire(i64::MAX / 2).await.unwrap().keys > 0);
+    assert_eq!(points.expire(i64::MAX / 2).await.unwrap().series, 2);
     assert_eq!(points.drop_series(&Selector::metric("load")).await.unwrap(), 2);
     layer.remove("dropped").await.unwrap();
     let collection = documents.open(&database, ["kept"]).await.unwrap();

@@ -3,12 +3,12 @@
 //! The check for mixed types covers a column that is compared directly with a literal, a parameter,
 //! another column or simple arithmetic, also after one renaming with `AS`. Of a list or range, it
 //! checks the first value. With an index, it samples the entries of the other type. It does not
-//! follow other expressions, nor cover `NATURAL JOIN` or an `ORDER BY` of a position.
+//! follow other expressions, nor cover `NATURAL JOIN`.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use aspen_core::SqlValue;
 
@@ -66,19 +66,23 @@ pub(super) fn find(tables: &[Arc<OpenTable>], text: &QueryText) -> Option<String
 fn sorted_as_text(table: &OpenTable, text: &QueryText) -> Option<String> {
     if let Some(path) = text.sorted.paths.iter().find(|path| table.rows.has_kind_at(path)) {
         return Some(format!(
-            "`->>` returns `{path}` of `{}` as text, which does not compare by value; name its \
-             column, or pass the text to CAST(… AS NUMERIC) or unixepoch(…, 'subsec')",
+            "`->>` returns `{path}` of `{}` as it is stored, which may not compare by value; name \
+             its column, or pass it to CAST(… AS NUMERIC) or unixepoch(…, 'subsec')",
             table.name
         ));
     }
-    if text.sorted.columns.is_empty() {
+    let flags = |types: &AtomicU8| types.load(Ordering::Relaxed);
+    if table.types.iter().all(|types| flags(types) & DECIMAL_TEXT == 0) {
         return None;
     }
     let mut columns = table.columns().into_iter().zip(&table.types);
     let ((name, _), _) = columns.find(|((name, declared), types)| {
-        types.load(Ordering::Relaxed) & DECIMAL_TEXT != 0
+        // Beside numbers, such text is a long decimal. Alone, it may be a version.
+        let is_mixed = flags(types) & NUMBER != 0;
+        let terms = if is_mixed { &text.sorted.used } else { &text.sorted.sorted };
+        flags(types) & DECIMAL_TEXT != 0
             && !declared.starts_with("TEXT")
-            && text.sorted.columns.contains(&name.to_lowercase())
+            && terms.contains(&name.to_lowercase())
             && !text.defines(name)
     })?;
     Some(decimals_as_text(&table.name, &name))

@@ -87,6 +87,7 @@ async fn tables_that_would_lose_cells_are_refused() {
         ("sku,name,price\nM4,Screw,1\nM5,Nu", "csv --header", "line 3: the last row has 2 of 3"),
         ("sku,name,price\nM5,Nu", "csv --header", "seems to be cut off"),
         ("k,v\nk,v\n", "csv --header", "line 2: the header is repeated"),
+        (r#"{"key":"timeseries/\u0000nm","value":"j"}"#, "jsonl", "time series"),
         ("key,value\n", "csv", "looks like a header"),
         ("sku,price\nM4,1\n", "csv", "looks like a header"),
         ("a,1\nb,2\na,3\n", "csv", "line 3: line 1 has the same key, a"),

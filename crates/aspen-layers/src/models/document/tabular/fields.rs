@@ -68,10 +68,9 @@ impl FieldSurvey {
     /// Returns the columns whose type a [`super::TypeSurvey`] of the rows would not detect.
     pub fn undetectable_types(&self) -> impl Iterator<Item = (&str, ColumnType)> {
         self.fields.iter().filter_map(|field| {
-            Some((
-                field.name.as_str(),
-                field.kind.filter(|kind| *kind != field.evidence.kind('.'))?,
-            ))
+            let is_refused = field.evidence.serial_date(&field.name).is_some();
+            let kind = field.kind.filter(|kind| is_refused || *kind != field.evidence.kind('.'))?;
+            Some((field.name.as_str(), kind))
         })
     }
 

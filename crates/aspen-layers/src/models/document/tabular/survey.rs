@@ -278,13 +278,16 @@ impl Evidence {
         }
     }
 
-    fn serial_date(&self, name: &str) -> Option<&String> {
+    pub(super) fn serial_date(&self, name: &str) -> Option<&String> {
         let name = name.to_lowercase();
         let mut words = name.split(|character: char| !character.is_alphabetic());
+        let is_running_total = name.replace(['_', ' '], "").ends_with("todate");
         // `sales_per_day` is no date, and neither is `update`.
         let is_date = matches!(name.trim(), "day" | "month" | "year")
             || words.any(|word| matches!(word.strip_suffix("date"), Some(start) if !matches!(start, "up" | "candi" | "man")));
-        self.serial.as_ref().filter(|_| is_date && self.serials == self.numbers)
+        self.serial
+            .as_ref()
+            .filter(|_| is_date && !is_running_total && self.serials == self.numbers)
     }
 
     pub(super) fn kind(&self, mark: char) -> ColumnType {

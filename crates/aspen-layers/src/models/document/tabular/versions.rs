@@ -7,8 +7,9 @@ const MINOR_VERSION_MAX: &str = "30";
 pub(super) struct VersionEvidence {
     /// `3.10`.
     has_final_zero: bool,
-    /// `3.9`.
-    has_one_digit: bool,
+    /// A bit for each major version with such a cell, and for each with one like `3.9`.
+    with_final_zero: u128,
+    with_one_digit: u128,
     /// `3.05`, `3.75` or `-3.1`.
     has_decimal: bool,
 }
@@ -17,17 +18,23 @@ impl VersionEvidence {
     /// Adds a cell that is a number.
     pub(super) fn add(&mut self, cell: &str) {
         let Some((major, minor)) = cell.split_once('.') else { return };
-        self.has_final_zero |= minor.len() > 1 && minor.ends_with('0');
-        self.has_one_digit |= minor.len() == 1;
-        let is_minor =
-            minor.len() == 1 || minor.len() == 2 && ("10"..=MINOR_VERSION_MAX).contains(&minor);
-        self.has_decimal |= !is_minor || !major.bytes().all(|byte| byte.is_ascii_digit());
+        let has_final_zero = minor.len() > 1 && minor.ends_with('0');
+        self.has_final_zero |= has_final_zero;
+        match major.parse().ok().and_then(|major| 1_u128.checked_shl(major)) {
+            Some(bit) if minor.len() == 1 => self.with_one_digit |= bit,
+            Some(bit) if minor.len() == 2 && ("10"..=MINOR_VERSION_MAX).contains(&minor) => {
+                self.with_final_zero |= if has_final_zero { bit } else { 0 };
+            }
+            _ => self.has_decimal = true,
+        }
     }
 
     pub(super) fn shows_versions(&self, name: &str) -> bool {
         let name = name.to_lowercase();
         let mut words = name.split(|character: char| !character.is_alphabetic());
-        let is_named = words.any(|word| word.ends_with("version") || word == "release");
-        self.has_final_zero && (is_named || self.has_one_digit && !self.has_decimal)
+        let is_named =
+            words.any(|word| word.ends_with("version") || matches!(word, "release" | "code"));
+        (is_named && self.has_final_zero)
+            || (self.with_final_zero & self.with_one_digit != 0 && !self.has_decimal)
     }
 }

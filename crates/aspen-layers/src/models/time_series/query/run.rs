@@ -14,6 +14,7 @@ use crate::time_series::aggregate::{GroupWindow, SeriesWindow};
 use crate::time_series::blocks::overlap;
 use crate::time_series::head::{Floors, NO_FLOOR};
 use crate::time_series::header::GRACE_NS;
+use crate::time_series::point::ceiling;
 use crate::time_series::selection::{JournalRead, SelectedSeries, SelectionScope};
 use crate::time_series::{Point, Series, TimeSeries, TimeSeriesError};
 
@@ -28,8 +29,8 @@ impl TimeSeries {
     /// Runs a query. Returns one group per combination of values of the grouping tags, in sorted
     /// order. Only series that have points in the time range count.
     ///
-    /// A range that starts at minus [`crate::time_series::TIMESTAMP_NS_MAX`] starts with the first
-    /// window that the retention has left whole.
+    /// A range that starts at minus [`crate::time_series::TIMESTAMP_NS_MAX`] covers all that the
+    /// retention has left, so its first window can start late.
     ///
     /// All series are read from one snapshot, which includes all earlier batches. The query must
     /// finish while that history is retained.
@@ -56,14 +57,18 @@ impl TimeSeries {
         loop {
             let cuts = series.iter().zip(&pending);
             let cuts = cuts.filter_map(|(it, pending)| {
-                cut_before(&query, &it.head, pending, &rollups, &floors)
+                let cut_ns = cut_before(&query, &it.head, pending, &rollups, &floors)?;
+                Some((cut_ns, self.retains_before(cut_ns, &floors.highest_of(&it.head.floors))))
             });
-            let vanished = vanished_ns.filter(|last| *last >= query.from_ns).map(|last| last + 1);
-            let Some(cut_ns) = cuts.chain(vanished).max() else { break };
-            if since_ns != NO_FLOOR || cut_ns >= query.to_ns {
+            let vanished = vanished_ns.filter(|last| *last >= query.from_ns);
+            let cuts = cuts.chain(vanished.map(|last| (last + 1, false)));
+            let merge =
+                |one: (i64, bool), other: (i64, bool)| (one.0.max(other.0), one.1 | other.1);
+            let Some((cut_ns, omits_retained)) = cuts.reduce(merge) else { break };
+            if since_ns != NO_FLOOR || omits_retained || cut_ns >= query.to_ns {
                 return Err(cut_off(cut_ns, &floors).into());
             }
-            query.from_ns = query.whole_window_from(cut_ns);
+            query.from_ns = cut_ns;
         }
         let (query, rollups) = (&query, &rollups);
         let reads = std::mem::take(series).into_iter().zip(pending);
@@ -80,6 +85,12 @@ impl TimeSeries {
             groups.add(query, &series, windows)?;
         }
         Ok(groups.finish(query)?)
+    }
+
+    /// Returns whether a roll-up has whole windows before a time.
+    fn retains_before(&self, at_ns: i64, floors: &Floors) -> bool {
+        let mut levels = (1..).zip(&self.options.rollups);
+        levels.any(|(level, it)| ceiling(floors.at(level), it.width_ns) + it.width_ns <= at_ns)
     }
 
     fn usable_rollups(&self, query: &Query, series: &[SelectedSeries]) -> Vec<UsableRollup> {
