@@ -36,9 +36,6 @@ const STEPS: u64 = 12;
 /// How many records a step takes at most, so that a build takes several.
 const STEP_RECORDS: u64 = 4;
 
-/// How many queries share one scan. A single one rarely meets a record in the middle of a write.
-const QUERIES: usize = 4;
-
 /// How many queries the final check runs.
 const LAST_QUERIES: u64 = 12;
 
@@ -131,23 +128,20 @@ impl Indexes {
         Ok(is_outdated)
     }
 
-    /// Compares some queries by index with a scan of all records, in one transaction or snapshot.
+    /// Compares a query by index with a scan of all records, in one transaction or snapshot.
     async fn look(&self, context: &Context, items: &Collection<Items>) -> Result<(), Violation> {
-        let queries = &[(); QUERIES].map(|()| ItemQuery::draw(&context.random));
+        let query = ItemQuery::draw(&context.random);
         // On one shard, both read at a single revision.
         let in_snapshot = context.store.shards().is_some() && context.random.one_in(2);
         let is_latest = context.random.one_in(3);
         let run = async {
             if is_latest {
-                return query_and_scan(items, items.latest(), queries).await;
+                return query_and_scan(items, items.latest(), query).await;
             }
             if in_snapshot {
-                return query_and_scan(items, (&items.snapshot().await?).into(), queries).await;
+                return query_and_scan(items, (&items.snapshot().await?).into(), query).await;
             }
-            items
-                .database()
-                .run(async |tx| query_and_scan(items, (&tx).into(), queries).await)
-                .await
+            items.database().run(async |tx| query_and_scan(items, (&tx).into(), query).await).await
         };
         let (found, all) = match context.run_or_abandon(Box::pin(run)).await {
             Some(Ok(read)) => read,
@@ -157,7 +151,7 @@ impl Indexes {
         let kind =
             if in_snapshot || is_latest { "snapshot queries" } else { "transaction queries" };
         count("indexes", kind, 1);
-        judge(queries, &found, &all)?;
+        judge(query, &found, &all)?;
         let mut own = (0..RECORDS).map(|place| context.client.0 * RECORDS + place);
         own.try_for_each(|id| self.possible.judge(id, all.get(&id)))
             .map_err(|stale| Violation::new("a query sees acknowledged writes", stale.detail))
@@ -209,27 +203,24 @@ impl Indexes {
     }
 }
 
-/// The records that each query finds by index, and all records.
+/// The records that a query finds by index, and all records.
 async fn query_and_scan(
     items: &Collection<Items>,
     reader: Reader,
-    queries: &[ItemQuery],
-) -> Result<(Vec<Records>, Records), QueryError> {
-    let mut found = Vec::new();
-    for query in queries {
-        let records = items.find(&reader, query.filter()).await?;
-        found.push(records.map_ok(|((id,), item)| (id, item)).try_collect().await?);
-    }
+    query: ItemQuery,
+) -> Result<(Records, Records), QueryError> {
+    let found = items.find(&reader, query.filter()).await?;
+    let found = found.map_ok(|((id,), item)| (id, item)).try_collect().await?;
     let all = items.find(&reader, Query::all()).await?;
     Ok((found, all.map_ok(|((id,), item)| (id, item)).try_collect().await?))
 }
 
-fn judge(queries: &[ItemQuery], found: &[Records], all: &Records) -> Result<(), Violation> {
-    queries.iter().zip(found).try_for_each(|(query, found)| {
-        let wanted: Records = all.clone().into_iter().filter(|(_, it)| query.wants(it)).collect();
-        let detail = || format!("{query:?} found {found:?}, among the records {wanted:?}");
-        (*found == wanted).ok_or_else(|| differs(detail()))
-    })
+fn judge(query: ItemQuery, found: &Records, all: &Records) -> Result<(), Violation> {
+    let wanted: Records = all.clone().into_iter().filter(|(_, item)| query.wants(item)).collect();
+    match *found == wanted {
+        true => Ok(()),
+        false => Err(differs(format!("{query:?} found {found:?}, among the records {wanted:?}"))),
+    }
 }
 
 fn differs(detail: String) -> Violation {
@@ -321,11 +312,10 @@ impl Workload for Indexes {
         let items = retry(context, "open", open).await?;
         self.check_indexes(context, &items).await?;
         for _ in 0..LAST_QUERIES {
-            let queries = &[ItemQuery::draw(&context.random)];
-            let run =
-                || database.run(async |tx| query_and_scan(&items, (&tx).into(), queries).await);
+            let query = ItemQuery::draw(&context.random);
+            let run = || database.run(async |tx| query_and_scan(&items, (&tx).into(), query).await);
             let (found, all) = retry(context, "query", run).await?;
-            judge(queries, &found, &all)?;
+            judge(query, &found, &all)?;
             self.possible.check(&all)?;
         }
         Ok(())

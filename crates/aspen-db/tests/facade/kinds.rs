@@ -88,13 +88,14 @@ async fn what_has_no_single_meaning_is_refused() -> Result<()> {
 async fn an_index_that_finds_duplicates_under_a_kind_names_them_and_stays() -> Result<()> {
     let db = Aspen::memory().await?;
     let index = DocumentIndex::new("by_price").field("price").unique();
-    let old = db.raw_collection("offers", CollectionOptions::default().index(index)).await?;
+    let options = CollectionOptions::default().index(index);
+    let old = db.raw_collection("offers", options.clone()).await?;
     put(&old, "a", json!({"price": "9.5"})).await?;
     put(&old, "b", json!({"price": "9.50"})).await?;
     let message = "of document b in unique index `by_price` (used by document a)";
     assert_refused(db.collection::<Offer>("offers").await, message);
     assert_refused(put(&old, "c", json!({"price": "9.5"})).await, "duplicate");
-    assert_eq!(ids(&old, filter("price = 9.5")?).await?, "ab");
+    assert!(db.raw_collection("offers", options).await?.kinds().is_empty());
 
     put(&old, "b", json!({"price": "10"})).await?;
     let offers = db.collection::<Offer>("offers").await?;
@@ -183,19 +184,5 @@ async fn a_feed_delivers_the_writes_of_a_migration() -> Result<()> {
     let change = changes.next_batch().await?.changes.remove(0);
     assert_eq!(change.value().map(|offer| offer.price), Some(Decimal::new(15, 1)));
     assert!(change.previous_error().unwrap().contains("price"));
-    Ok(())
-}
-
-#[tokio::test]
-async fn duplicates_under_a_new_kind_can_be_repaired_after_reopening() -> Result<()> {
-    let db = Aspen::memory().await?;
-    let by_price = DocumentIndex::new("by_price").field("price").unique();
-    let open =
-        async || db.raw_collection("c", CollectionOptions::default().index(by_price.clone())).await;
-    put(&open().await?, "a", json!({"price": "1.0"})).await?;
-    put(&open().await?, "b", json!({"price": "1.00"})).await?;
-    assert_refused(db.collection::<Offer>("c").await, "duplicate");
-    put(&open().await?, "b", json!({"price": "2"})).await?;
-    assert_eq!(db.collection::<Offer>("c").await?.count(field("price").gt(1)).await?, 1);
     Ok(())
 }

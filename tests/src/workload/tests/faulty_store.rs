@@ -183,7 +183,8 @@ impl FaultyStore {
         for operation in operations {
             self.execute(&Transaction { success: vec![operation], ..Transaction::default() });
             self.pass_time().await;
-            self.pass_time().await;
+            // Clients that are thinking must get to see this state too.
+            aspen_core::runtime::sleep(std::time::Duration::from_millis(2)).await;
         }
         outcome.revision = self.store().revision();
         Ok(outcome)

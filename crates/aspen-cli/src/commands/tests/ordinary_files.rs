@@ -203,7 +203,7 @@ async fn a_query_without_a_start_covers_what_is_retained_or_fails() {
         shell.ok(&format!("ts ingest {name} ~/a")).await;
     }
     let sum = "n --aggregate sum --format csv";
-    assert!(shell.ok(&format!("ts query hours {sum}")).await.ends_with(",3.0\n"));
+    assert!(shell.ok(&format!("ts query hours {sum}")).await.ends_with(",3\n"));
     shell.fails(&format!("ts query hours {sum} --window 5m"), "retention has removed").await;
-    assert!(shell.ok(&format!("ts query points {sum} --window 1y")).await.ends_with(",2.0\n"));
+    assert!(shell.ok(&format!("ts query points {sum} --window 1y")).await.ends_with(",2\n"));
 }

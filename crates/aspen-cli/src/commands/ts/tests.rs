@@ -114,7 +114,10 @@ async fn lines_that_are_no_points_are_named() {
         ("metric,time\ncpu,1\n", "no column \"value\"; the first row has metric, time"),
         ("", "the input is empty"),
         ("metric,time,value\ncpu,1\n", "line 2: 2 fields instead of 3"),
-        ("metric,time,value\ncpu,1,1\ncpu,1,NaN\n", "line 3: value NaN is not a finite number"),
+        (
+            "metric,time,value\ncpu,2024,1\ncpu,2025,NaN\n",
+            "line 3: value NaN is not a finite number",
+        ),
         ("metric,time,value\ncpu,noon,1\n", "line 2: time \"noon\" is neither"),
         ("metric,time,value\n,1,1\n", "line 2: the metric is missing"),
         ("metric,time,value\ncpu,1,\n", "line 2: the value is missing"),

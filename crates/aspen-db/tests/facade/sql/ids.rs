@@ -13,7 +13,10 @@ const PATTERNS: [&str; 5] = ["GLOB 'k1*'", "GLOB 'k?'", "GLOB '1*'", "GLOB '-*'"
 async fn compare(db: &Aspen, table: &str, column: &str) {
     let plain = Connection::open_in_memory().unwrap();
     plain.execute(&format!("CREATE TABLE {table} ({column})"), []).unwrap();
-    let all = db.sql(format!("SELECT quote({column}) FROM {table}")).await.unwrap();
+    let all = db
+        .sql(knowing_types(&format!("SELECT quote({column}) FROM {table} WHERE 1")))
+        .await
+        .unwrap();
     assert!(all.rows().len() >= 60);
     for row in all.rows() {
         let SqlValue::Text(literal) = &row[0] else { panic!("{row:?}") };
