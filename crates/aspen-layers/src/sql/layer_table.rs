@@ -168,7 +168,8 @@ impl LayerTable {
     /// Returns whether the values at a path compare by their kind, and not as their JSON does.
     #[doc(hidden)]
     pub fn has_kind_at(&self, path: &str) -> bool {
-        matches!(&self.rows, RowSource::Documents(it) if it.ordered_by_kind.iter().any(|it| it == path))
+        let RowSource::Documents(documents) = &self.rows else { return false };
+        documents.ordered_by_kind.iter().any(|it| it == path)
     }
 
     /// Returns whether a column holds the id.
