@@ -283,8 +283,9 @@ impl Evidence {
         let mut words = name.split(|character: char| !character.is_alphabetic());
         let is_running_total = name.replace(['_', ' '], "").ends_with("todate");
         // `sales_per_day` is no date, and neither is `update`.
+        let is_other = |word: &str| matches!(word, "update" | "candidate" | "mandate");
         let is_date = matches!(name.trim(), "day" | "month" | "year")
-            || words.any(|word| matches!(word.strip_suffix("date"), Some(start) if !matches!(start, "up" | "candi" | "man")));
+            || words.any(|word| word.ends_with("date") && !is_other(word));
         self.serial
             .as_ref()
             .filter(|_| is_date && !is_running_total && self.serials == self.numbers)
