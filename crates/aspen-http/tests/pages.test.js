@@ -82,7 +82,10 @@ test("SQL binds parameters, which are part of a cursor's request", async () => {
 });
 
 test("a compaction expires cursors", async () => {
-  const pages = await Promise.all(REQUESTS.map(secondPage));
+  await api.ok("PUT collections/paged");
+  for (const id of names) await api.ok(`PUT collections/paged/documents/${id}`, {});
+  const requests = [...REQUESTS, ["POST collections/paged/find", {}]];
+  const pages = await Promise.all(requests.map(secondPage));
   await cluster.aspen("compact", (await api.ok("PUT kv/later")).revision);
   for (const page of pages) await api.fails("410 compacted", ...page);
 });

@@ -34,7 +34,11 @@ impl Collection {
     ) -> Result<T, DocumentError> {
         let (query, run) = (&query, &run);
         let attempt = |reader: Reader| async move {
-            let (records, query) = self.queried(&reader, query.clone()).await?;
+            // A compaction is the same error whether the metadata or the records meet it.
+            let (records, query) = match self.queried(&reader, query.clone()).await {
+                Err(DocumentError::Transaction(error)) => Err(QueryError::from(error))?,
+                queried => queried?,
+            };
             Ok(run(records, reader, query).await?)
         };
         self.opened().records.inner.with_guesses(reader, attempt).await
