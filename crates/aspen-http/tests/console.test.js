@@ -286,6 +286,7 @@ test("a key's versions, line ends, lost replies and size errors, in four tabs", 
     ]);
     await other.getByText("Not shown: 5 older versions").waitFor();
   }
+  await page.bringToFront();
   await press("Edit");
   await control("Value").fill("x".repeat(1_100_000));
   await press("Save");
