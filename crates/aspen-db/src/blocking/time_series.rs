@@ -20,7 +20,7 @@ impl Aspen {
         wait(self.0.time_series_with(name, options)).map(TimeSeries)
     }
 
-    blocking! { "crate::Aspen":
+    blocking! { "Aspen":
         fn time_series_names() -> Vec<String>;
         fn drop_time_series(name: &str) -> bool;
     }
