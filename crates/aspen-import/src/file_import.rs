@@ -8,7 +8,6 @@ mod preview;
 mod resume;
 mod settings;
 mod survey;
-mod total_row;
 
 use std::path::Path;
 

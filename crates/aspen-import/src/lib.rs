@@ -26,6 +26,7 @@ mod observer;
 mod reader;
 mod text;
 mod time;
+mod total_row;
 
 pub use dialect::ReadOptions;
 pub use error::ImportError;

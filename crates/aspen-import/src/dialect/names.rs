@@ -8,7 +8,7 @@ use crate::reader::Row;
 
 /// Words that are much likelier to name a column than to be data.
 const COMMON_NAMES: &str = "address age amount category city code count country date description \
-    email id item key label name price product quantity region sku status time title type value \
+    email enabled id item key label name price product quantity region sku status time title type value \
     year zone";
 
 /// Returns whether a cell looks like a number, an amount or a date.
@@ -34,8 +34,9 @@ pub(super) fn is_header(row: &Row, below: &[Row]) -> bool {
 /// text, and keys such as `user/1` are no names.
 pub(super) fn is_plain_header(row: &Row, below: &[Row]) -> bool {
     let is_plain = |cell: &str| cell.chars().all(|it| it.is_alphabetic() || " _()".contains(it));
+    let mut last_words = row.cells().skip(1).filter_map(|cell| cell.rsplit([' ', '_']).next());
     row.cells().all(is_plain)
-        && (row.cells().skip(1).any(is_common_name) || below.len() >= 5 && is_header(row, below))
+        && (last_words.any(is_common_name) || below.len() >= 5 && is_header(row, below))
 }
 
 /// Returns whether a row has no usual name, and a value of the same form as most cells below it.
@@ -59,7 +60,8 @@ fn is_common_name(cell: &str) -> bool {
 fn form(cell: &str) -> Option<String> {
     let cell = cell.trim().to_lowercase();
     Some(match cell.parse::<f64>() {
-        _ if cell.parse::<bool>().is_ok() => "boolean".into(),
+        _ if matches!(&*cell, "true" | "false" | "yes" | "no") => "boolean".into(),
+        _ if cell.contains("://") => "link".into(),
         _ if cell.find('@').is_some_and(|at| at > 0 && cell[at..].contains('.')) => "email".into(),
         _ if !is_value(&cell) => return None,
         Ok(year) if cell.len() == 4 && (1800.0..2200.0).contains(&year) => "year".into(),

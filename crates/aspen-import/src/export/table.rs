@@ -14,6 +14,7 @@ use crate::ImportError;
 use crate::format::{TableOptions, write_row};
 use crate::import::ID_COLUMN;
 use crate::text::shell_word;
+use crate::total_row::is_label;
 
 pub struct TableExport {
     pub collection: Collection,
@@ -29,10 +30,13 @@ impl TableExport {
         observe: &mut dyn FnMut(u64),
         note: fn(String),
     ) -> Result<Exported, ImportError> {
-        let mut fields = FieldSurvey::default();
+        let (mut fields, mut has_total_label) = (FieldSurvey::default(), false);
         let mut found = self.collection.find(snapshot, Query::default()).await?;
         while let Some(document) = found.try_next().await? {
-            fields.add(document.id(), &document.value()?)?;
+            let value = document.value()?;
+            let texts = value.as_object().into_iter().flatten().filter_map(|(_, it)| it.as_str());
+            has_total_label |= texts.chain([document.id().as_str()]).any(is_label);
+            fields.add(document.id(), &value)?;
         }
         let id_column = (self.has_ids && fields.id_field().is_none()).then_some(ID_COLUMN);
         if fields.names().any(|name| Some(name) == id_column) {
@@ -42,7 +46,7 @@ impl TableExport {
         }
         if self.options.is_for_spreadsheets {
             sink.write_all("\u{feff}".as_bytes()).map_err(failed())?;
-        } else if let Some(hint) = import_hint(&fields, self.options.separator) {
+        } else if let Some(hint) = import_hint(&fields, self.options.separator, has_total_label) {
             note(hint);
         }
         self.write_row(id_column.into_iter().chain(fields.names()).map(Cow::from), sink)?;
@@ -73,7 +77,7 @@ impl TableExport {
 }
 
 /// Names the flags that restore the ids and types, since a table cannot record them.
-fn import_hint(fields: &FieldSurvey, separator: u8) -> Option<String> {
+fn import_hint(fields: &FieldSurvey, separator: u8, has_total_label: bool) -> Option<String> {
     let id = fields.id_field().map(|name| format!(" --id-column {}", shell_word(name)));
     let types = fields
         .undetectable_types()
@@ -81,6 +85,9 @@ fn import_hint(fields: &FieldSurvey, separator: u8) -> Option<String> {
     let mut flags: String = id.into_iter().chain(types).collect();
     if fields.names().count() == 1 {
         flags += &format!(" --separator {}", shell_word(&char::from(separator).to_string()));
+    }
+    if has_total_label {
+        flags += " --total-row keep";
     }
     if separator == b';' {
         flags += " --decimal-point";

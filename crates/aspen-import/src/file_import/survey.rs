@@ -7,7 +7,6 @@ use aspen_layers::document::tabular::{
 };
 
 use super::column_advice::ColumnAdvice;
-use super::total_row;
 use crate::dialect::{Dialect, is_value, unique_names};
 use crate::import::{DocumentRows, ID_COLUMN, IMPORT_RECORD_BYTES_MAX, find_column};
 use crate::nulls::NullMarkers;
@@ -15,7 +14,7 @@ use crate::reader::{
     Content, FoundRecord, Input, Layout, RecordReader, Row, TableStyle, unreadable,
 };
 use crate::text::{excerpt, shell_word};
-use crate::{ImportError, ImportObserver, ImportSettings, ImportStage};
+use crate::{ImportError, ImportObserver, ImportSettings, ImportStage, total_row};
 
 /// Decides the column types from a whole file, or from the start of a pipe.
 pub(super) fn survey(
@@ -51,11 +50,12 @@ pub(super) fn survey(
         Ok(Content::Row(row)) if DocumentRows::check(&header, names.len(), &row).is_ok() => {
             let is_comment = row.cell(0).starts_with('#') && row.len() < names.len();
             comment_line = comment_line.or(is_comment.then_some(record.line));
-            let is_labelled = total_row::is_labelled(&row);
+            let is_labelled = settings.keep_total_row != Some(true) && total_row::is_labelled(&row);
             labels += u64::from(is_labelled);
-            match is_labelled && labelled.is_none() {
-                true => labelled = Some((record.line, row)),
-                false => add(&row),
+            match is_labelled {
+                true if settings.keep_total_row == Some(false) => {}
+                true if labelled.is_none() => labelled = Some((record.line, row)),
+                _ => add(&row),
             }
             true
         }
@@ -66,15 +66,13 @@ pub(super) fn survey(
         let problem = "it looks like a comment; pass --comment '#', or else add its missing cells";
         return Err(ImportError::invalid_line(line, problem));
     }
-    let mut total_line = None;
+    let mut skips_totals = settings.keep_total_row == Some(false);
     if let Some((line, row)) = labelled {
-        // A label that other rows have too is a category.
         let read = |add: &mut dyn FnMut(_) -> _| read_rows(settings, input, dialect, observer, add);
-        if is_whole && labels == 1 && total_row::is_skipped(line, &row, settings, read)? {
-            observer.warn(&[format!("line {line} is the total, and is not imported")]);
-            total_line = Some(line);
-        } else {
-            add(&row);
+        skips_totals = is_whole && total_row::is_skipped((line, &row), labels, read)?;
+        match skips_totals {
+            true => observer.warn(&[format!("line {line} is the total, and is not imported")]),
+            false => add(&row),
         }
     }
     let numeric = survey.numeric_columns();
@@ -84,7 +82,7 @@ pub(super) fn survey(
     observer.warn(&advice.warnings(&schema, settings));
     observer.warn(&differences(&schema, existing));
     let (id, is_id_stored) = (id.map(str::to_owned), settings.id_field.is_some());
-    Ok(DocumentRows { schema, header, id, is_id_stored, total_line })
+    Ok(DocumentRows { schema, header, id, is_id_stored, skips_totals })
 }
 
 /// Passes rows to `add` while it returns true. Returns whether it has seen all of the input.

@@ -11,7 +11,7 @@ use super::{DocumentImport, ImportOptions, Item, Position};
 use crate::ImportError;
 use crate::duplicates::{Duplicates, Seen};
 use crate::reader::{Content, FoundRecord, RecordReader, Source, Tail, TextError, unreadable};
-use crate::text;
+use crate::{text, total_row};
 
 /// The longest record, in bytes: the largest value with every byte escaped in JSON (`\u0000`), and
 /// room for the key.
@@ -114,7 +114,9 @@ impl BatchBuilder<'_> {
     fn add(&mut self, record: FoundRecord, is_unterminated: bool) -> Result<bool, ImportError> {
         let line = record.line;
         let table = self.options.documents.as_ref().and_then(|import| import.table.as_ref());
-        if table.is_some_and(|table| table.total_line == Some(line)) {
+        if table.is_some_and(|table| table.skips_totals)
+            && matches!(&record.content, Ok(Content::Row(row)) if total_row::is_labelled(row))
+        {
             return Ok(true);
         }
         let parsed = self.parse(record, is_unterminated);

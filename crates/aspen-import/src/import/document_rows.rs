@@ -18,8 +18,8 @@ pub(crate) struct DocumentRows {
     /// The name of the column that holds the ids.
     pub(crate) id: Option<String>,
     pub(crate) is_id_stored: bool,
-    /// The line of a row of totals, which is not imported.
-    pub(crate) total_line: Option<u64>,
+    /// Whether rows that are labelled as totals are left out.
+    pub(crate) skips_totals: bool,
 }
 
 impl DocumentRows {

@@ -44,6 +44,7 @@ async fn unambiguous_files_need_no_flag() {
         ("cost\n9.5\n3.10\n", json!([{"cost": 9.5}, {"cost": 3.1}])),
         ("a,n\nx,2\nTotal sales,2\nnote,\n", json!([{"a": "x", "n": 2}, {"a": "note", "n": null}])),
         ("name,0.5\napi,12.5\n", json!([{"name": "api", "0.5": 12.5}])),
+        ("price\n3.9\n3.10\n", json!([{"price": 3.9}, {"price": 3.1}])),
         (",x\n0,5\n", json!([{"column1": 0, "x": 5}])),
         ("#,name\n1,a;b\n", json!([{"#": 1, "name": "a;b"}])),
         ("#rgb,n\n#f00,1\nred,2\n", json!([{"#rgb": "#f00", "n": 1}, {"#rgb": "red", "n": 2}])),
@@ -76,6 +77,7 @@ async fn a_refusal_names_the_flag_that_loads_the_file() {
         (b"due_date\n36892\n", "--type due_date=float", json!([{"due_date": 36892.0}])),
         (b"_id,n\na,1\na,2\n", "--keep-last", json!([{"n": 2}])),
         (b"a,b\n1,2\n# end\n", "--comment '#'", json!([{"a": 1, "b": 2}])),
+        (b"a,n\nx,1\nSubtotal,1\nTotal,1\n", "--total-row skip", json!([{"a": "x", "n": 1}])),
         (b"0,0\n", "--no-header", json!([{"column1": 0, "column2": 0}])),
         (b"a,b\n1,\"x\n", "--no-quotes", json!([{"a": 1, "b": "\"x"}])),
         (

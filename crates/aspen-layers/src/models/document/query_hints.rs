@@ -34,14 +34,14 @@ impl Collection {
     ) -> Result<T, DocumentError> {
         let (query, run) = (&query, &run);
         let attempt = |reader: Reader| async move {
-            // A compaction is the same error whether the metadata or the records meet it.
-            let (records, query) = match self.queried(&reader, query.clone()).await {
-                Err(DocumentError::Transaction(error)) => Err(QueryError::from(error))?,
-                queried => queried?,
-            };
+            let (records, query) = self.queried(&reader, query.clone()).await?;
             Ok(run(records, reader, query).await?)
         };
-        self.opened().records.inner.with_guesses(reader, attempt).await
+        match self.opened().records.inner.with_guesses(reader, attempt).await {
+            // A compaction is the same error whether the metadata or the records meet it.
+            Err(DocumentError::Transaction(error)) => Err(QueryError::from(error).into()),
+            found => found,
+        }
     }
 
     /// Returns the records with the indexes of the state that `reader` reads, and the query in

@@ -88,6 +88,7 @@ async fn tables_that_would_lose_cells_are_refused() {
         ("sku,name,price\nM5,Nu", "csv --header", "seems to be cut off"),
         ("k,v\nk,v\n", "csv --header", "line 2: the header is repeated"),
         (r#"{"key":"timeseries/\u0000nm","value":"j"}"#, "jsonl", "time series"),
+        ("customer,first_name\nA,Ada\n", "csv", "looks like a header"),
         ("key,value\n", "csv", "looks like a header"),
         ("sku,price\nM4,1\n", "csv", "looks like a header"),
         ("a,1\nb,2\na,3\n", "csv", "line 3: line 1 has the same key, a"),

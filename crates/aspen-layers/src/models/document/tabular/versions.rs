@@ -31,10 +31,12 @@ impl VersionEvidence {
 
     pub(super) fn shows_versions(&self, name: &str) -> bool {
         let name = name.to_lowercase();
-        let mut words = name.split(|character: char| !character.is_alphabetic());
-        let is_named =
-            words.any(|word| word.ends_with("version") || matches!(word, "release" | "code"));
-        (is_named && self.has_final_zero)
-            || (self.with_final_zero & self.with_one_digit != 0 && !self.has_decimal)
+        let has = |ends: &[&str]| {
+            let mut words = name.split(|character: char| !character.is_alphabetic());
+            words.any(|word| ends.iter().any(|end| word.ends_with(end)))
+        };
+        let has_pair = self.with_final_zero & self.with_one_digit != 0 && !self.has_decimal;
+        (self.has_final_zero && has(&["version", "release", "code"]))
+            || (has_pair && !has(&["price", "cost", "amount", "rate", "total", "fee", "value"]))
     }
 }

@@ -2,35 +2,36 @@
 
 use aspen_layers::document::tabular::parse_number;
 
+use crate::ImportError;
 use crate::reader::{Content, FoundRecord, Row};
-use crate::{ImportError, ImportSettings};
 
-const LABELS: [&str; 7] = ["total", "totals", "sum", "totale", "totaal", "summe", "gesamt"];
+const LABELS: &str = "total totals subtotal sum totale totaal summe gesamt";
 
 /// The share by which a total may differ from the sum of rounded cells.
 const ROUNDING: f64 = 0.002;
 
-/// Returns whether a row begins with a cell like `Total`, `Total sales` or `Grand total`.
-pub(super) fn is_labelled(row: &Row) -> bool {
-    let label = row.filled().next().unwrap_or_default().trim_end_matches([' ', ':']);
-    let is_label = |word: &str| LABELS.iter().any(|known| known.eq_ignore_ascii_case(word));
-    label.splitn(2, ' ').any(is_label)
+pub(crate) fn is_labelled(row: &Row) -> bool {
+    row.filled().next().is_some_and(is_label)
 }
 
-/// Decides about the only labelled row. `read` passes all rows to its argument.
-pub(super) fn is_skipped(
-    line: u64,
-    total: &Row,
-    settings: &ImportSettings,
+/// Returns whether a cell is like `Total`, `Total sales` or `Grand total`.
+pub(crate) fn is_label(cell: &str) -> bool {
+    let mut words = cell.trim_end_matches([' ', ':']).splitn(2, ' ');
+    words.any(|word| LABELS.split(' ').any(|known| known.eq_ignore_ascii_case(word)))
+}
+
+/// Decides about the first of `labels` labelled rows. `read` passes all rows to its argument.
+pub(crate) fn is_skipped(
+    (line, total): (u64, &Row),
+    labels: u64,
     read: impl FnOnce(&mut dyn FnMut(FoundRecord) -> bool) -> Result<bool, ImportError>,
 ) -> Result<bool, ImportError> {
-    if let Some(keep) = settings.keep_total_row {
-        return Ok(!keep);
-    }
     // The sums of the rows above and below it, and the number of the latter.
     let (mut sums, mut below) = (vec![[[0.0; 2]; 2]; total.len()], 0);
     read(&mut |record| {
-        if let (Ok(Content::Row(row)), true) = (record.content, record.line != line) {
+        if let Ok(Content::Row(row)) = record.content
+            && !is_labelled(&row)
+        {
             below += u64::from(record.line > line);
             for (sums, numbers) in sums.iter_mut().zip(numbers(&row)) {
                 let sums = sums[usize::from(record.line > line)].iter_mut();
@@ -47,14 +48,16 @@ pub(super) fn is_skipped(
     let add_up: Vec<bool> = columns
         .map(|(totals, sums)| sums.into_iter().any(|sums| totals.into_iter().zip(sums).any(is_sum)))
         .collect();
-    let is_last = below == 0 && total.filled().next().is_some_and(|label| !label.contains(' '));
-    let problem = "it is labelled as a total, but not all of its numbers are sums; pass \
-                   --total-row skip or --total-row keep";
-    match (add_up.contains(&true), add_up.contains(&false)) {
-        (true, false) => Ok(true),
-        (has_sums, true) if has_sums || is_last => Err(ImportError::invalid_line(line, problem)),
-        _ => Ok(false),
-    }
+    let is_one_word = total.filled().next().is_some_and(|label| !label.contains(' '));
+    let is_doubtful = labels == 1 && (add_up.contains(&true) || below == 0 && is_one_word);
+    let problem = match (add_up.contains(&true), add_up.contains(&false)) {
+        (true, false) if labels == 1 => return Ok(true),
+        (true, false) => "it is one of several rows of totals",
+        (_, true) if is_doubtful => "it is labelled as a total, but not all its numbers are sums",
+        _ => return Ok(false),
+    };
+    let flags = "pass --total-row skip or --total-row keep";
+    Err(ImportError::invalid_line(line, format!("{problem}; {flags}")))
 }
 
 /// Returns the number of each cell with both decimal marks, without a currency or unit.
