@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use aspen_core::{Key, Value};
-use aspen_txn::{RangeQuery, Snapshot, SnapshotReads, Transaction, TransactionError};
+use aspen_txn::{RangeQuery, Snapshot, Transaction, TransactionError};
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 
 use super::head::SeriesHead;
@@ -18,15 +18,10 @@ const BLOCKS_PER_PAGE: u32 = 200;
 
 pub(crate) type EntryStream = BoxStream<'static, Result<(Key, Value), TransactionError>>;
 
-/// A transaction or snapshot from which a series is read.
+/// A transaction or snapshot from which a series is read. A conflict on its head is not enough:
+/// the blocks can be in another shard, where only a validated read is sure to see the last fold.
 pub(crate) trait SeriesSource: Sync {
     fn entries(&self, query: RangeQuery) -> EntryStream;
-}
-
-impl SeriesSource for SnapshotReads {
-    fn entries(&self, query: RangeQuery) -> EntryStream {
-        self.stream(query)
-    }
 }
 
 impl SeriesSource for Transaction {

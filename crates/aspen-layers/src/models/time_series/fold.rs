@@ -141,7 +141,7 @@ impl TimeSeries {
         head: &mut SeriesHead,
         pending: &[PendingPoint],
     ) -> Result<(), TimeSeriesError> {
-        let (keys, source) = (&self.registry.keys.series(id), &tx.snapshot());
+        let (keys, source) = (&self.registry.keys.series(id), tx);
         let options = &*self.options;
         let points = StoredSeries { source, keys, options, head }.replay(pending).await?;
         debug_assert_eq!(points_within(&points, &(i64::MIN..head.floors.points())), []);
@@ -163,7 +163,7 @@ impl TimeSeries {
         head: &mut SeriesHead,
         run: &[Point],
     ) -> Result<bool, TimeSeriesError> {
-        let (source, options) = (&tx.snapshot(), &*self.options);
+        let (source, options) = (tx, &*self.options);
         let stored = StoredSeries { source, keys, options, head };
         let rollups = RollupUpdate::load(&stored, run).await?;
         let Some(around) = merge::merge(tx, &stored, rollups.times(), run).await? else {

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use aspen_core::Value;
-use aspen_txn::{SnapshotReads, Transaction};
+use aspen_txn::Transaction;
 
 use crate::time_series::block::{self, BLOCK_POINTS_MAX};
 use crate::time_series::blocks::{StoredSeries, decoded, overlaid};
@@ -25,7 +25,7 @@ const OWN_BLOCK_POINTS_MIN: usize = 256;
 /// which include those of the new ones, or `None` if they are too many and nothing was written.
 pub(super) async fn merge(
     tx: &Transaction,
-    stored: &StoredSeries<'_, SnapshotReads>,
+    stored: &StoredSeries<'_, Transaction>,
     times: Range<i64>,
     points: &[Point],
 ) -> Result<Option<Vec<Point>>, TimeSeriesError> {

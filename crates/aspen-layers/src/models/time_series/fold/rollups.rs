@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use aspen_core::runtime;
-use aspen_txn::{SnapshotReads, Transaction};
+use aspen_txn::Transaction;
 
 use super::windows::RollupWindows;
 use crate::time_series::blocks::{StoredSeries, overlap, points_within};
@@ -27,7 +27,7 @@ const UNROLLED_POINTS_MAX: usize = WINDOW_POINTS_MIN * SUMMARY_WINDOWS as usize;
 /// How many keys one request reads.
 const CHUNKS_AT_ONCE: usize = 128;
 
-type Stored<'a> = StoredSeries<'a, SnapshotReads>;
+type Stored<'a> = StoredSeries<'a, Transaction>;
 
 /// The windows of all roll-ups that some points change.
 pub(super) struct RollupUpdate {

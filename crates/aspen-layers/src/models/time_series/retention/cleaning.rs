@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use aspen_core::runtime::boxed;
-use aspen_txn::{SnapshotReads, Transaction};
+use aspen_txn::Transaction;
 
 use crate::models::removal_mark::set_removal_mark;
 use crate::time_series::blocks::{StoredSeries, decoded};
@@ -68,7 +68,7 @@ impl TimeSeries {
         let Some((series, head)) = heads.get_mut(&id) else { return Ok(None) };
         let is_behind = |level: &usize| head.cleaned.at(*level) < target.at(*level);
         let Some(level) = (0..target.0.len()).find(is_behind) else { return Ok(None) };
-        let (source, keys) = (&tx.snapshot(), &self.registry.keys.series(id));
+        let (source, keys) = (tx, &self.registry.keys.series(id));
         let stored = StoredSeries { source, keys, options: &self.options, head };
         let times = head.cleaned.at(level)..target.at(level);
         let mut found = stored.first_blocks(&times, CLEANED_BLOCKS_MAX + 1).await?;
@@ -107,7 +107,7 @@ impl NeededTimes {
 }
 
 async fn needed_times(
-    stored: &StoredSeries<'_, SnapshotReads>,
+    stored: &StoredSeries<'_, Transaction>,
     points: &[Point],
 ) -> Result<Vec<NeededTimes>, TimeSeriesError> {
     let floors = &stored.head.floors;
@@ -120,7 +120,9 @@ async fn needed_times(
         let mut found = BTreeSet::new();
         for starts in starts.chunks(PROBED_CHUNKS_MAX) {
             let keys = starts.iter().map(|at| stored.keys.chunk(ChunkKind::Summaries, width, *at));
-            let values = stored.source.get_many(&keys.collect::<Result<Vec<_>, _>>()?).await?;
+            let keys = keys.collect::<Result<Vec<_>, _>>()?;
+            // Overlooking a new chunk only keeps its points for longer.
+            let values = stored.source.snapshot().get_many(&keys).await?;
             found.extend(starts.iter().zip(values).filter_map(|(at, value)| value.and(Some(*at))));
         }
         needed.push(NeededTimes { times, chunks: Some((width, found)) });
