@@ -141,9 +141,8 @@ impl TimeSeries {
         head: &mut SeriesHead,
         pending: &[PendingPoint],
     ) -> Result<(), TimeSeriesError> {
-        let (keys, source) = (&self.registry.keys.series(id), tx);
-        let options = &*self.options;
-        let points = StoredSeries { source, keys, options, head }.replay(pending).await?;
+        let (keys, options) = (&self.registry.keys.series(id), &*self.options);
+        let points = StoredSeries { source: tx, keys, options, head }.replay(pending).await?;
         debug_assert_eq!(points_within(&points, &(i64::MIN..head.floors.points())), []);
         let mut runs = vec![&points[..]];
         while let Some(run) = runs.pop() {
@@ -163,14 +162,14 @@ impl TimeSeries {
         head: &mut SeriesHead,
         run: &[Point],
     ) -> Result<bool, TimeSeriesError> {
-        let (source, options) = (tx, &*self.options);
-        let stored = StoredSeries { source, keys, options, head };
+        let options = &*self.options;
+        let stored = StoredSeries { source: tx, keys, options, head };
         let rollups = RollupUpdate::load(&stored, run).await?;
         let Some(around) = merge::merge(tx, &stored, rollups.times(), run).await? else {
             return Ok(false);
         };
         head.add(run);
-        rollups.update(tx, &StoredSeries { source, keys, options, head }, &around, run).await?;
+        rollups.update(tx, &StoredSeries { source: tx, keys, options, head }, &around, run).await?;
         Ok(true)
     }
 }

@@ -68,8 +68,8 @@ impl TimeSeries {
         let Some((series, head)) = heads.get_mut(&id) else { return Ok(None) };
         let is_behind = |level: &usize| head.cleaned.at(*level) < target.at(*level);
         let Some(level) = (0..target.0.len()).find(is_behind) else { return Ok(None) };
-        let (source, keys) = (tx, &self.registry.keys.series(id));
-        let stored = StoredSeries { source, keys, options: &self.options, head };
+        let keys = &self.registry.keys.series(id);
+        let stored = StoredSeries { source: tx, keys, options: &self.options, head };
         let times = head.cleaned.at(level)..target.at(level);
         let mut found = stored.first_blocks(&times, CLEANED_BLOCKS_MAX + 1).await?;
         let next = found.blocks.pop_if(|_| found.has_more).and_then(|(key, _)| time_in(&key));
