@@ -1335,6 +1335,7 @@ paths:
                   items: {type: string}
                   description: Widths with an optional retention, such as 5m=90d or 1h.
                 percentiles: {type: boolean, default: true}
+                bucket: {type: string, default: 1d, description: The span of points that is deleted at once.}
               additionalProperties: false
       responses:
         '200':
@@ -1445,7 +1446,7 @@ paths:
     - {$ref: '#/components/parameters/namespace'}
     put:
       operationId: setRetention
-      summary: Change how long points are kept
+      summary: Change how long points and roll-ups are kept
       parameters:
       - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
@@ -1457,6 +1458,10 @@ paths:
               required: [retain]
               properties:
                 retain: {type: string, description: 'Such as 30d, or forever.'}
+                rollups:
+                  type: array
+                  items: {type: string}
+                  description: Widths of roll-ups with their new retention, such as 1h=365d.
               additionalProperties: false
             example: {retain: 30d}
       responses:

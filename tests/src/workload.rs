@@ -18,6 +18,7 @@ mod abandon;
 mod append_once;
 mod attempt;
 mod bank;
+mod collections;
 mod contention;
 #[cfg(madsim)]
 mod continuous_backup;
@@ -131,6 +132,17 @@ pub struct Context {
 /// The number of the client to which the simulator gives only read rights.
 pub(crate) const READ_ONLY_CLIENT: u64 = 800;
 
+/// The number of the client that the simulator limits to the prefixes of [`scoped_ticket`].
+#[cfg(madsim)]
+pub(crate) const SCOPED_CLIENT: u64 = 801;
+
+#[cfg(madsim)]
+pub(crate) fn scoped_ticket() -> aspen_core::request::access::IssueTicket {
+    use aspen_core::request::access::IssueTicket;
+    let ticket = IssueTicket::new("scoped", aspen_core::Rights::Write, ["indexes/", "tenants/"]);
+    IssueTicket { id: aspen_core::TicketId::new(*b"named\0\0\0scoped-1"), ..ticket }
+}
+
 impl Context {
     fn may_write(&self) -> bool {
         self.client.0 != READ_ONLY_CLIENT
@@ -187,6 +199,7 @@ pub fn all() -> Vec<Arc<dyn Workload>> {
     #[cfg(madsim)]
     workloads.push(Arc::new(expiry::ExpiryWorkload::default()));
     workloads.push(Arc::new(Shop::default()));
+    workloads.push(Arc::new(collections::DroppedCollections::default()));
     workloads.push(Arc::new(TimeSeriesWorkload::default()));
     workloads
 }

@@ -111,3 +111,14 @@ fn a_value_that_looks_like_an_option_needs_two_dashes_before_the_key() {
         assert_ne!(set(value).0, 2, "it is a value, and only the cluster is missing");
     }
 }
+
+#[test]
+fn the_total_of_a_long_pipe_is_refused() {
+    let table = format!("item,n\n{}Total,200000\n", "lamp,2\n".repeat(100_000));
+    let mut import = aspen(&["import", "-", "--format", "csv", "--collection", "c", "--dry-run"]);
+    let mut import = import.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    std::io::Write::write_all(&mut import.stdin.take().unwrap(), table.as_bytes()).unwrap();
+    let output = import.wait_with_output().unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && stderr.contains("--total-row skip"), "{stderr}");
+}

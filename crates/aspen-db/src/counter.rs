@@ -3,7 +3,7 @@
 use aspen_layers::number::{add_to_key, integer_in};
 use bytes::Bytes;
 
-use crate::keys::{to_key, to_plain_key};
+use crate::keys::to_key;
 use crate::{Aspen, Result, Snapshot, Transaction};
 
 impl Aspen {
@@ -30,7 +30,7 @@ impl Aspen {
 impl Transaction {
     /// Adds to the integer in a key, and returns the sum; see [`Aspen::add`].
     pub async fn add(&self, key: impl AsRef<[u8]>, delta: i64) -> Result<i64> {
-        let key = to_plain_key(key)?;
+        let key = self.key_to_write(key)?;
         Ok(add_to_key(self.raw(), &key, delta).await?)
     }
 

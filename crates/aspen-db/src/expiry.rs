@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aspen_core::{Compare, Revision, WriteCommand};
 
-use crate::keys::{to_plain_key, to_value};
+use crate::keys::to_value;
 use crate::{Aspen, Expiry, Result, Transaction};
 
 impl Aspen {
@@ -16,7 +16,7 @@ impl Aspen {
         value: impl AsRef<[u8]>,
         expiry: impl Into<Expiry>,
     ) -> Result<()> {
-        let success = expiry.into().put(self.key_to_write(key)?, to_value(value)?)?;
+        let success = expiry.into().put(self.key_to_write(key).await?, to_value(value)?)?;
         let transaction = aspen_core::Transaction { success, ..Default::default() };
         self.write(WriteCommand::Transaction(transaction)).await.map(drop)
     }
@@ -28,7 +28,7 @@ impl Aspen {
         value: impl AsRef<[u8]>,
         expiry: impl Into<Expiry>,
     ) -> Result<bool> {
-        let key = self.key_to_write(key)?;
+        let key = self.key_to_write(key).await?;
         let compares = vec![Compare::mod_revision(key.clone(), Revision::ZERO)];
         let success = expiry.into().put(key, to_value(value)?)?;
         let transaction = aspen_core::Transaction { compares, success, ..Default::default() };
@@ -44,7 +44,7 @@ impl Aspen {
     /// the same value.
     #[doc(alias = "persist", alias = "touch")]
     pub async fn expire(&self, key: impl AsRef<[u8]>, expiry: impl Into<Expiry>) -> Result<bool> {
-        let (key, expiry) = (self.key_to_write(key)?, expiry.into());
+        let (key, expiry) = (self.key_to_write(key).await?, expiry.into());
         Ok(self.if_open()?.database().expire(&key, expiry).await?)
     }
 }
@@ -57,6 +57,6 @@ impl Transaction {
         value: impl AsRef<[u8]>,
         expiry: impl Into<Expiry>,
     ) -> Result<()> {
-        Ok(self.tx.set_with_expiry(to_plain_key(key)?, to_value(value)?, expiry.into())?)
+        Ok(self.tx.set_with_expiry(self.key_to_write(key)?, to_value(value)?, expiry.into())?)
     }
 }

@@ -10,8 +10,8 @@ use aspen_core::runtime::boxed;
 use aspen_core::{
     ControlRequest, ControlResponse, ErrorKind, Key, KeyRange, KeyValueStore, Rights,
 };
-use aspen_layers::Namespace;
 use aspen_layers::coordination::Coordinator;
+use aspen_layers::{Namespace, PlainWrites};
 use aspen_txn::{Database, RunOptions};
 
 use crate::keys::{to_key, to_millis};
@@ -218,9 +218,9 @@ impl Aspen {
     }
 
     /// Like [`Aspen::key`], for a key that is to be written or deleted.
-    pub(crate) fn key_to_write(&self, key: impl AsRef<[u8]>) -> Result<Key> {
+    pub(crate) async fn key_to_write(&self, key: impl AsRef<[u8]>) -> Result<Key> {
         let key = self.key(key)?;
-        aspen_layers::check_plain_write(&key)?;
+        PlainWrites::check_keys(self.if_open()?.client(), std::slice::from_ref(&key)).await?;
         Ok(key)
     }
 

@@ -6,7 +6,7 @@ use aspen_core::{
     Key, KeyValueStore, Operation, OperationResult, ReadRequest, TransactionOutcome, Value,
     WriteCommand,
 };
-use aspen_layers::{PlainDeletion, check_plain_write};
+use aspen_layers::PlainDeletion;
 use bytes::Bytes;
 
 use crate::bounds::{byte_range, prefix_range};
@@ -22,7 +22,7 @@ impl Aspen {
 
     /// Sets the value of a key, and removes its TTL if it has one.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        let (key, value) = (self.key_to_write(key)?, to_value(value)?);
+        let (key, value) = (self.key_to_write(key).await?, to_value(value)?);
         self.write(WriteCommand::Set { key, value }).await.map(drop)
     }
 
@@ -34,7 +34,8 @@ impl Aspen {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<()> {
-        let (key, value, ttl_ms) = (self.key_to_write(key)?, to_value(value)?, to_millis(ttl));
+        let (key, value, ttl_ms) =
+            (self.key_to_write(key).await?, to_value(value)?, to_millis(ttl));
         let operations = vec![Operation::PutTtl { key, value, ttl_ms }];
         self.write(WriteCommand::Batch { operations }).await.map(drop)
     }
@@ -45,7 +46,7 @@ impl Aspen {
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<bool> {
-        let (key, value) = (self.key_to_write(key)?, to_value(value)?);
+        let (key, value) = (self.key_to_write(key).await?, to_value(value)?);
         Ok(self.write(WriteCommand::CompareAndSwap { key, expected: None, value }).await?.succeeded)
     }
 
@@ -58,13 +59,14 @@ impl Aspen {
         value: impl AsRef<[u8]>,
     ) -> Result<bool> {
         let (key, expected, value) =
-            (self.key_to_write(key)?, Some(to_value(expected)?), to_value(value)?);
+            (self.key_to_write(key).await?, Some(to_value(expected)?), to_value(value)?);
         Ok(self.write(WriteCommand::CompareAndSwap { key, expected, value }).await?.succeeded)
     }
 
     /// Deletes a key. Returns whether it existed.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        let outcome = self.write(WriteCommand::Delete { key: self.key_to_write(key)? }).await?;
+        let outcome =
+            self.write(WriteCommand::Delete { key: self.key_to_write(key).await? }).await?;
         Ok(matches!(outcome.results[..], [OperationResult::Deleted { count: 1.. }]))
     }
 
@@ -106,13 +108,6 @@ impl Aspen {
 
 pub(crate) fn to_key(key: impl AsRef<[u8]>) -> Result<Key> {
     Ok(Key::new(Bytes::copy_from_slice(key.as_ref()))?)
-}
-
-/// Converts a key that is to be written or deleted.
-pub(crate) fn to_plain_key(key: impl AsRef<[u8]>) -> Result<Key> {
-    let key = to_key(key)?;
-    check_plain_write(&key)?;
-    Ok(key)
 }
 
 pub(crate) fn to_value(value: impl AsRef<[u8]>) -> Result<Value> {

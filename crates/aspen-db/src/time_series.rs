@@ -235,10 +235,20 @@ impl TimeSeries {
     /// Sets how long points are kept; `None` keeps them forever. By default, the roll-up by
     /// minute is kept as long, and that by hour forever. Later writes delete what has expired.
     pub async fn set_retention(&self, retention: Option<Duration>) -> Result<()> {
+        self.set_retention_with(retention, &[]).await
+    }
+
+    /// Like [`TimeSeries::set_retention`], and also sets that of the roll-ups with these widths.
+    pub async fn set_retention_with(
+        &self,
+        retention: Option<Duration>,
+        rollups: &[RollupOptions],
+    ) -> Result<()> {
         if retention.is_some_and(|retention| retention.is_zero()) {
             return Err(Error::invalid("the retention must be longer than zero"));
         }
-        Ok(self.if_open()?.set_retention(retention.map(saturating_nanos)).await?)
+        let retention = retention.map(saturating_nanos);
+        Ok(self.if_open()?.set_retention_with(retention, rollups.to_vec()).await.map(drop)?)
     }
 
     /// Deletes the buckets (days, by default) that are past their retention. Writes do that

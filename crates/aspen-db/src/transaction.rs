@@ -4,11 +4,12 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use aspen_layers::PlainDeletion;
+use aspen_core::Key;
+use aspen_layers::{PlainDeletion, PlainWrites};
 use bytes::Bytes;
 
 use crate::bounds::{byte_range, prefix_range};
-use crate::keys::{to_key, to_millis, to_plain_key, to_value};
+use crate::keys::{to_key, to_millis, to_value};
 use crate::scan::Source;
 use crate::{Aspen, Error, KeyBounds, Result, Scan};
 
@@ -119,7 +120,8 @@ impl Aspen {
             let result = self.enclose(|| body(tx));
             async move {
                 let value = result.await.map_err(RunError)?;
-                let deleted = std::mem::take(&mut *attempt.deleted());
+                let PlainChanges { deleted, written } = std::mem::take(&mut *attempt.changes());
+                written.check(self.client()).await?;
                 for deletion in deleted {
                     deletion.check(self.client()).await?;
                 }
@@ -159,13 +161,19 @@ pub struct Transaction {
 /// The state that the clones of a [`Transaction`] share.
 #[derive(Default)]
 pub(crate) struct Attempt {
-    /// The deleted prefixes, which are checked before the commit.
-    deleted: Mutex<Vec<PlainDeletion>>,
+    changes: Mutex<PlainChanges>,
+}
+
+/// The deleted prefixes and the written keys, which are checked before the commit.
+#[derive(Default)]
+struct PlainChanges {
+    deleted: Vec<PlainDeletion>,
+    written: PlainWrites,
 }
 
 impl Attempt {
-    fn deleted(&self) -> MutexGuard<'_, Vec<PlainDeletion>> {
-        self.deleted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn changes(&self) -> MutexGuard<'_, PlainChanges> {
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -177,7 +185,7 @@ impl Transaction {
 
     /// Sets the value of a key, and removes its TTL if it has one.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        Ok(self.tx.set(to_plain_key(key)?, to_value(value)?)?)
+        Ok(self.tx.set(self.key_to_write(key)?, to_value(value)?)?)
     }
 
     /// Sets a key that is deleted after `ttl`; see [`Aspen::put_with_ttl`].
@@ -187,12 +195,12 @@ impl Transaction {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<()> {
-        Ok(self.tx.set_with_ttl(to_plain_key(key)?, to_value(value)?, to_millis(ttl))?)
+        Ok(self.tx.set_with_ttl(self.key_to_write(key)?, to_value(value)?, to_millis(ttl))?)
     }
 
     /// Deletes a key if it exists.
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<()> {
-        Ok(self.tx.delete(to_plain_key(key)?)?)
+        Ok(self.tx.delete(self.key_to_write(key)?)?)
     }
 
     /// Deletes every plain key that starts with a prefix. The commit fails where
@@ -200,7 +208,7 @@ impl Transaction {
     /// keys.
     pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
         let deletion = self.db.plain_deletion(prefix.as_ref())?;
-        self.attempt.deleted().push(deletion.clone());
+        self.attempt.changes().deleted.push(deletion.clone());
         Ok(deletion.ranges().iter().try_for_each(|range| self.tx.delete_range(range.clone()))?)
     }
 
@@ -217,6 +225,13 @@ impl Transaction {
     /// Returns the underlying transaction, for atomic operations, versionstamps and other layers.
     pub fn raw(&self) -> &aspen_txn::Transaction {
         &self.tx
+    }
+
+    /// Converts a key that is to be written or deleted.
+    pub(crate) fn key_to_write(&self, key: impl AsRef<[u8]>) -> Result<Key> {
+        let key = to_key(key)?;
+        self.attempt.changes().written.add(&key)?;
+        Ok(key)
     }
 
     pub(crate) fn source(&self) -> Source {

@@ -19,9 +19,9 @@ use futures_util::future::{BoxFuture, Shared, join_all};
 use parking_lot::Mutex;
 
 use crate::idempotency::Records;
+use crate::kept_collections::KeptCollections;
 use crate::limits::{Limit, Limits};
 use crate::problem::{Code, Problem, Result};
-use crate::queried::QueriedCollections;
 
 const HTTP_TICKETS_MAX: usize = 256;
 const HTTP_HANDSHAKES_MAX: usize = 32;
@@ -43,7 +43,7 @@ pub(crate) struct Caller {
     pub(crate) ticket: Ticket,
     pub(crate) limits: Limits,
     pub(crate) records: Records,
-    pub(crate) queried: QueriedCollections,
+    pub(crate) collections: KeptCollections,
 }
 
 pub(crate) struct Clients {
@@ -175,9 +175,17 @@ impl Caller {
         let store = Arc::new(client.clone());
         let (database, coordinator) = (Database::new(store.clone()), Coordinator::new(store));
         let (limits, records) = (clients.limits.for_ticket(), Records::new(secret));
-        let (time_series, queried) = (TimeSeriesLayer::new(&database), Default::default());
-        let caller =
-            Self { time_series, queried, limits, records, client, database, coordinator, ticket };
+        let (time_series, collections) = (TimeSeriesLayer::new(&database), Default::default());
+        let caller = Self {
+            time_series,
+            collections,
+            limits,
+            records,
+            client,
+            database,
+            coordinator,
+            ticket,
+        };
         match caller.client.learn_shards().await {
             Ok(()) => Ok(caller),
             Err(ReadError::Denied(detail)) => Err(Code::Unauthorized.because(detail)),

@@ -89,7 +89,7 @@ pub(crate) fn run<'a: 'f, 'f>(
             apply(&tx, &idempotency.put_response(key, &answer)?).await?;
             Ok(answer)
         };
-        let committed = call.database().run_committed(attempt).await?;
+        let committed = call.database().guessing().run_committed(attempt).await?;
         let (answer, mut revision) = (committed.value, committed.revision.unwrap_or_default());
         let Some((_, key)) = record else { return Ok(answer.into_reply(revision)) };
         if answer.needs_revision() && revision == Revision::OF_SEVERAL_SHARDS {

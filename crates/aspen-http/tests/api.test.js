@@ -413,3 +413,25 @@ test("points without a time all count, and old points expire", async () => {
   const { series } = await api.ok("POST timeseries/hits/read", { metric: "hit", from_ns: 0 });
   assert.equal(series[0].points.length, 6);
 });
+
+test("a roll-up's retention can change", async () => {
+  await api.ok("PUT timeseries/rolled", { bucket: "2h" });
+  await api.ok("POST timeseries/rolled", { points: [{ metric: "m", value: 1, time_ns: 5 }] });
+  const retention = "PUT timeseries/rolled/retention";
+  await api.fails("400 invalid", retention, { retain: "1d", rollups: ["5m=2d"] });
+  await api.ok(retention, { retain: "1d", rollups: ["1h=2d"] });
+  await api.ok("POST timeseries/rolled/expire");
+  assert.deepEqual(await api.ok("GET timeseries/rolled"), { series: [] });
+});
+
+test("a server follows another one's changes to a collection", async () => {
+  await api.ok("PUT collections/kept", {});
+  await api.ok("PUT collections/kept/documents/a", { n: 1 });
+  await other.ok("DELETE collections/kept");
+  await api.fails("404 not_found", "GET collections/kept/documents/a");
+  await other.ok("PUT collections/kept", {});
+  await other.ok("PUT collections/kept/documents/a", { n: "2.0" });
+  assert.deepEqual((await api.ok("GET collections/kept/documents/a")).document, { n: "2.0" });
+  await other.ok("PATCH collections/kept/kinds", { n: "decimal" });
+  assert.deepEqual((await api.ok("GET collections/kept")).kinds, { n: "decimal" });
+});

@@ -7,6 +7,8 @@ use crate::reader::{Content, FoundRecord, Row};
 
 const LABELS: &str = "total totals subtotal sum totale totaal summe gesamt";
 
+const FLAGS: &str = "pass --total-row skip or --total-row keep";
+
 /// The share by which a total may differ from the sum of rounded cells.
 const ROUNDING: f64 = 0.002;
 
@@ -20,48 +22,99 @@ pub(crate) fn is_label(cell: &str) -> bool {
     words.any(|word| LABELS.split(' ').any(|known| known.eq_ignore_ascii_case(word)))
 }
 
+/// Returns whether a row has nothing but numbers after an empty first cell, as a total may.
+fn is_bare(row: &Row) -> bool {
+    row.cell(0).is_empty() && row.filled().all(|cell| numbers_in(cell) != [None; 2])
+}
+
+/// The sum of each column, with both decimal marks.
+#[derive(Default)]
+struct ColumnSums(Vec<[f64; 2]>);
+
+impl ColumnSums {
+    fn add(&mut self, row: &Row) {
+        self.0.resize(self.0.len().max(row.len()), [0.0; 2]);
+        for (sums, cell) in self.0.iter_mut().zip(row.cells()) {
+            sums.iter_mut().zip(numbers_in(cell)).for_each(|(sum, it)| *sum += it.unwrap_or(0.0));
+        }
+    }
+
+    /// Returns whether each number of a row is the sum of its column. Zeros show nothing.
+    fn compare(&self, total: &Row) -> impl Iterator<Item = bool> {
+        let is_sum = |(total, sum): (Option<f64>, f64)| {
+            total.is_some_and(|total| (total - sum).abs() <= ROUNDING * total.abs())
+        };
+        let sums = self.0.iter().copied().chain(std::iter::repeat([0.0; 2]));
+        let columns = total.cells().map(numbers_in).zip(sums);
+        columns
+            .filter(|(totals, _)| totals.iter().flatten().any(|it| *it != 0.0))
+            .map(move |(totals, sums)| totals.into_iter().zip(sums).any(is_sum))
+    }
+
+    /// Returns whether a row has numbers, and all are these sums.
+    fn are_in(&self, total: &Row) -> bool {
+        self.compare(total).reduce(|all, is_sum| all && is_sum) == Some(true)
+    }
+}
+
 /// Decides about the first of `labels` labelled rows. `read` passes all rows to its argument.
 pub(crate) fn is_skipped(
     (line, total): (u64, &Row),
     labels: u64,
     read: impl FnOnce(&mut dyn FnMut(FoundRecord) -> bool) -> Result<bool, ImportError>,
 ) -> Result<bool, ImportError> {
-    // The sums of the rows above and below it, and the number of the latter.
-    let (mut sums, mut below) = (vec![[[0.0; 2]; 2]; total.len()], 0);
+    let (mut above, mut below, mut is_last) = (ColumnSums::default(), ColumnSums::default(), true);
     read(&mut |record| {
         if let Ok(Content::Row(row)) = record.content
             && !is_labelled(&row)
         {
-            below += u64::from(record.line > line);
-            for (sums, numbers) in sums.iter_mut().zip(numbers(&row)) {
-                let sums = sums[usize::from(record.line > line)].iter_mut();
-                sums.zip(numbers).for_each(|(sum, number)| *sum += number.unwrap_or(0.0));
-            }
+            is_last &= record.line < line;
+            if record.line < line { above.add(&row) } else { below.add(&row) }
         }
         true
     })?;
-    let is_sum = |(total, sum): (Option<f64>, f64)| {
-        total.is_some_and(|total| (total - sum).abs() <= ROUNDING * total.abs())
-    };
-    let columns =
-        numbers(total).zip(sums).filter(|(totals, _)| totals.iter().flatten().any(|it| *it != 0.0));
-    let add_up: Vec<bool> = columns
-        .map(|(totals, sums)| sums.into_iter().any(|sums| totals.into_iter().zip(sums).any(is_sum)))
-        .collect();
+    let add_up = above.compare(total).zip(below.compare(total));
+    let add_up: Vec<bool> = add_up.map(|(above, below)| above || below).collect();
     let is_one_word = total.filled().next().is_some_and(|label| !label.contains(' '));
-    let is_doubtful = labels == 1 && (add_up.contains(&true) || below == 0 && is_one_word);
+    let is_doubtful = labels == 1 && (add_up.contains(&true) || is_last && is_one_word);
     let problem = match (add_up.contains(&true), add_up.contains(&false)) {
         (true, false) if labels == 1 => return Ok(true),
         (true, false) => "it is one of several rows of totals",
         (_, true) if is_doubtful => "it is labelled as a total, but not all its numbers are sums",
         _ => return Ok(false),
     };
-    let flags = "pass --total-row skip or --total-row keep";
-    Err(ImportError::invalid_line(line, format!("{problem}; {flags}")))
+    Err(ImportError::invalid_line(line, format!("{problem}; {FLAGS}")))
 }
 
-/// Returns the number of each cell with both decimal marks, without a currency or unit.
-fn numbers(row: &Row) -> impl Iterator<Item = [Option<f64>; 2]> {
-    let bare = row.cells().map(|it| it.trim_matches(|it: char| !it.is_ascii_digit() && it != '-'));
-    bare.map(|cell| ['.', ','].map(|mark| parse_number(cell, mark)))
+/// Follows the rows as they are imported, for the totals that the survey cannot find: one without
+/// a label, and one beyond the start of a pipe.
+#[derive(Default)]
+pub(crate) struct LateTotals {
+    sums: ColumnSums,
+    rows: u64,
+    has_empty_first_cell: bool,
+}
+
+impl LateTotals {
+    /// Adds a row, or refuses it if it holds the sums of those before it.
+    pub(crate) fn add(&mut self, row: &Row) -> Result<(), String> {
+        let is_odd = is_labelled(row) || !self.has_empty_first_cell && is_bare(row);
+        if is_odd && self.rows > 1 && self.sums.are_in(row) {
+            return Err(format!("its numbers are the sums of the rows above it; {FLAGS}"));
+        }
+        self.has_empty_first_cell |= row.cell(0).is_empty();
+        self.rows += 1;
+        self.sums.add(row);
+        Ok(())
+    }
+}
+
+/// Returns the number in a cell with both decimal marks, without a currency or unit.
+fn numbers_in(cell: &str) -> [Option<f64>; 2] {
+    let bare = cell.trim_matches(|it: char| !it.is_ascii_digit() && it != '-');
+    match bare.parse::<i64>() {
+        Ok(integer) => [Some(integer as f64); 2],
+        Err(_) if bare.is_empty() => [None; 2],
+        Err(_) => ['.', ','].map(|mark| parse_number(bare, mark)),
+    }
 }

@@ -5,6 +5,7 @@
 //! leaves it out. Any other range that holds a layer's keys is refused.
 
 mod layer_key;
+mod writes;
 
 use aspen_core::runtime::boxed;
 use aspen_core::{
@@ -14,8 +15,8 @@ use aspen_core::{
 use aspen_txn::Prefix;
 use bytes::Bytes;
 
-pub use self::layer_key::check_plain_write;
 use self::layer_key::{layer_of, possible_catalogs};
+pub use self::writes::PlainWrites;
 use crate::Namespace;
 use crate::namespace::LAYER_PREFIXES;
 
@@ -122,7 +123,7 @@ impl PlainDeletion {
         transaction: &aspen_core::Transaction,
         store: &dyn KeyValueStore,
     ) -> Result<(), ReadError> {
-        let prefix = Prefix::new(namespace.join(""));
+        let (prefix, mut writes) = (Prefix::new(namespace.join("")), PlainWrites::default());
         transaction.compares.iter().try_for_each(|compare| prefix.check_key(&compare.key))?;
         for operation in transaction.success.iter().chain(&transaction.failure) {
             match operation {
@@ -136,13 +137,13 @@ impl PlainDeletion {
                 | Operation::Atomic { key, .. }
                 | Operation::Delete { key } => {
                     prefix.check_key(key)?;
-                    check_plain_write(key)?;
+                    writes.add(key)?;
                 }
                 Operation::Get { key } => prefix.check_key(key)?,
                 Operation::Scan { range, .. } => prefix.check_range(range)?,
             }
         }
-        Ok(())
+        writes.check(store).await
     }
 
     async fn check_deleted(&self, store: &dyn KeyValueStore) -> Result<(), ReadError> {
@@ -186,7 +187,12 @@ async fn cut_collections(
     range: &KeyRange,
 ) -> Result<Vec<Key>, ReadError> {
     let bounds = range.end.iter().chain([&range.start]);
-    let catalogs: Vec<Key> = bounds.flat_map(|bound| possible_catalogs(bound)).collect();
+    existing(store, bounds.flat_map(|bound| possible_catalogs(bound)).collect()).await
+}
+
+/// Returns the catalog keys that exist.
+#[boxed]
+async fn existing(store: &dyn KeyValueStore, catalogs: Vec<Key>) -> Result<Vec<Key>, ReadError> {
     let mut found = Vec::new();
     for keys in catalogs.chunks(READ_KEYS_MAX) {
         let request = ReadRequest { keys: keys.to_vec(), consistency: Consistency::Linearizable };

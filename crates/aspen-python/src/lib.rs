@@ -32,6 +32,9 @@ mod table_key;
 mod time_series;
 mod transaction;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[pyo3::pymodule(gil_used = true)]
 mod _native {
     #[pymodule_export]

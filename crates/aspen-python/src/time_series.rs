@@ -25,8 +25,11 @@ type TagSelection = (String, BTreeMap<String, Vec<String>>);
 /// The metric, tags, time and value, and whether the caller chose the time.
 type Sample = (String, Tags, i64, f64, bool);
 
-/// The retention, each roll-up's width and retention, and whether there are percentiles.
-type CreationOptions = (Option<Seconds>, Option<Vec<(Seconds, Option<Seconds>)>>, bool);
+/// Each roll-up's width and retention.
+type Rollups = Vec<(Seconds, Option<Seconds>)>;
+
+/// The retention, the roll-ups, whether there are percentiles, and the width of buckets.
+type CreationOptions = (Option<Seconds>, Option<Rollups>, bool, Option<Seconds>);
 
 /// The width or the months, the zone, and the fill.
 type WindowChoice = (Option<Seconds>, Option<u16>, Option<String>, Option<String>);
@@ -97,9 +100,11 @@ impl TimeSeries {
         tx.0.call(|tx| async move { Ok(tx.time_series(&metrics).record_batch(batch).await?) })
     }
 
-    fn set_retention(&self, retention: Option<Seconds>) -> Result<Call> {
-        let retention = retention.map(|seconds| seconds.0);
-        self.0.call(|metrics| async move { Ok(metrics.set_retention(retention).await?) })
+    fn set_retention(&self, retention: Option<Seconds>, rollups: Rollups) -> Result<Call> {
+        let (retention, rollups) = (retention.map(|seconds| seconds.0), to_rollups(rollups));
+        self.0.call(
+            |metrics| async move { Ok(metrics.set_retention_with(retention, &rollups).await?) },
+        )
     }
 
     fn expire(&self) -> Result<Call> {
@@ -182,15 +187,26 @@ fn with_windows(query: Query, (width, months, zone, fill): WindowChoice) -> Resu
     })
 }
 
-fn to_options((retention, rollups, percentiles): CreationOptions) -> TimeSeriesOptions {
-    let nanos = |seconds: Seconds| saturating_nanos(seconds.0);
+fn to_options((retention, rollups, percentiles, bucket): CreationOptions) -> TimeSeriesOptions {
+    let default = TimeSeriesOptions::default();
+    TimeSeriesOptions {
+        bucket_ns: bucket.map_or(default.bucket_ns, nanos),
+        retention_ns: retention.map(nanos),
+        rollups: rollups.map_or(default.rollups, to_rollups),
+        percentiles,
+    }
+}
+
+fn to_rollups(rollups: Rollups) -> Vec<RollupOptions> {
     let rollup = |(width, kept): (_, Option<_>)| RollupOptions {
         width_ns: nanos(width),
         retention_ns: kept.map(nanos),
     };
-    let default = TimeSeriesOptions::default();
-    let rollups = rollups.map_or(default.rollups, |all| all.into_iter().map(rollup).collect());
-    TimeSeriesOptions { retention_ns: retention.map(nanos), rollups, percentiles, ..default }
+    rollups.into_iter().map(rollup).collect()
+}
+
+fn nanos(seconds: Seconds) -> i64 {
+    saturating_nanos(seconds.0)
 }
 
 fn to_selector((metric, tags): TagSelection) -> Selector {

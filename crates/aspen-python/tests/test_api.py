@@ -225,6 +225,16 @@ async def test_retention(db):
     await done(metrics.set_retention(timedelta(days=7)))
     assert await done(metrics.expire()) == 1
     assert [point.value for point in await done(metrics.points("cpu", old))] == [2]
+    hours = "cpu", old, old + timedelta(hours=1)
+    assert [point.value for point in await done(metrics.aggregate(*hours, window=3600))] == [1]
+    with pytest.raises(InvalidError, match="no roll-up of 300s"):
+        await done(metrics.set_retention(86_400, rollups={300: None}))
+    await done(metrics.set_retention(86_400, rollups={3600: timedelta(days=30)}))
+    await done(metrics.expire())
+    with pytest.raises(InvalidError, match="retention has removed"):
+        await done(metrics.aggregate(*hours, window=3600))
+    with pytest.raises(InvalidError, match="divide"):
+        await done(db.time_series("narrow", bucket=60))
 
 
 async def test_documents(db):

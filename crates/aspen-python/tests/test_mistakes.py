@@ -4,12 +4,14 @@ import asyncio
 import gc
 import pickle
 import time
+from dataclasses import dataclass
+from datetime import datetime, timezone
 
 import pytest
 from support import done, listed, transact
 
 import aspen_db
-from aspen_db import InvalidError, aio
+from aspen_db import InvalidError, aio, field
 from aspen_db._scope import must_await
 
 OUTSIDE = "not part of the running transaction"
@@ -139,6 +141,28 @@ async def test_a_write_that_is_still_running_fails_the_transaction():
         assert await db.get("a") is None
 
 
+async def test_a_caught_failure_of_gather_commits_no_half_of_another_task():
+    async def move(tx):
+        tx.table(accounts)["a"] = -1
+        await finish.wait()
+        tx.table(accounts)["b"] = 1
+
+    async def fail():
+        raise LookupError
+
+    async def body(tx):
+        started.append(asyncio.create_task(move(tx)))
+        with pytest.raises(LookupError):
+            await asyncio.gather(started[0], fail())
+
+    async with aio.memory() as db:
+        accounts, finish, started = db.table("accounts"), asyncio.Event(), []
+        with pytest.raises(InvalidError, match="a task that has written was still running"):
+            await db.transact(body)
+        started[0].cancel()
+        assert await accounts.count() == 0
+
+
 async def test_a_write_without_await_fails_the_transaction():
     async def body(tx, write):
         tx.put("a", "1")
@@ -167,12 +191,12 @@ async def test_leaving_a_namespace_closes_nothing(db):
         assert await db.get("a/k") == b"1"
 
 
-async def test_a_tuple_prefix_of_string_keys_warns(either):
+async def test_a_tuple_prefix_of_string_keys_fails(either):
     table = either.table("t")
     await done(table.put("user:1", 1))
     assert await listed(table.prefix("other")) == []
-    with pytest.warns(UserWarning, match="starts_with"):
-        assert await listed(table.prefix("user:")) == []
+    with pytest.raises(InvalidError, match="starts_with"):
+        await listed(table.prefix("user:"))
     assert await listed(table.starts_with("user:")) == [("user:1", 1)]
 
 
@@ -214,3 +238,28 @@ def test_contention_and_slowness_are_told_apart(db):
         if raised.type is aspen_db.ContentionError:
             break
     assert raised.value.key == b"a" and raised.value.attempts >= 1
+
+
+async def test_a_number_and_its_text_never_count_as_different(db):
+    places = await done(db.collection("places"))
+    await done(places.insert_many([{"zip": "10001", "floor": 3}, {"zip": "00501", "floor": 4}]))
+    for where in [field("zip") != 10001, field("floor") != "3"]:
+        with pytest.raises(InvalidError, match="write the value like that"):
+            await done(places.delete_where(where))
+    assert await done(places.count(~field("zip").is_in([10001, "10001"]))) == 1
+    assert await done(places.count()) == 2
+
+
+async def test_a_model_refuses_text_for_a_number_and_an_order_of_mixed_times(db):
+    @dataclass
+    class Visit:
+        guests: int
+        at: datetime
+
+    visits = await done(db.collection("visits", model=Visit))
+    times = [datetime(2030, 1, 1), datetime(2030, 1, 2, tzinfo=timezone.utc)]
+    await done(visits.insert_many([Visit(0, at) for at in times]))
+    with pytest.raises(InvalidError, match="cannot compare `guests`"):
+        await done(visits.count(field("guests") == "0"))
+    with pytest.raises(InvalidError, match="cannot order by `at`"):
+        await done(visits.find_one(order_by="at"))

@@ -241,8 +241,14 @@ fn start_clients(
     let start = |client| {
         let machine = wrong.as_ref().filter(|_| client == 0).unwrap_or(&machine);
         let (workload, context) = (workload.clone(), context(cluster, recorder, stop, client));
-        let oracle = cluster.oracle.clone();
+        let (oracle, cluster) = (cluster.oracle.clone(), cluster.clone());
         machine.spawn(async move {
+            if client == workload::SCOPED_CLIENT {
+                let (admin, ticket) = (cluster.admin(client + 1), workload::scoped_ticket());
+                while !context.stop.is_set() && admin.request(&ticket).await.is_err() {
+                    seam::sleep(Duration::from_millis(100)).await;
+                }
+            }
             let result = workload.run(context).await;
             if let Err(violation) = &result {
                 oracle.report(violation.clone());
@@ -251,7 +257,8 @@ fn start_clients(
         })
     };
     let reader = cluster.setup.checks_read_paths().then_some(workload::READ_ONLY_CLIENT);
-    (0..cluster.setup.clients).chain(reader).map(start).collect()
+    let scoped = cluster.setup.has_scoped_client().then_some(workload::SCOPED_CLIENT);
+    (0..cluster.setup.clients).chain(reader).chain(scoped).map(start).collect()
 }
 
 /// Creates a machine whose wall clock jumps every few seconds, until the clients stop.

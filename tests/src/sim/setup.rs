@@ -159,6 +159,11 @@ impl Setup {
         self.workload == "sharded_lists"
     }
 
+    /// Returns whether the run has a client with a scoped ticket.
+    pub(crate) fn has_scoped_client(&self) -> bool {
+        matches!(self.workload.as_str(), "indexes" | "collections")
+    }
+
     /// Returns whether the wall clock of the first client jumps.
     pub(crate) fn has_wrong_client_clock(&self) -> bool {
         let workload = self.workload.as_str();
@@ -206,7 +211,11 @@ fn shards(random: &SeededRandom, workload: &str) -> u16 {
     }
     // The keys of these usually span many partitions.
     let several_one_in =
-        if matches!(workload, "indexes" | "contention" | "shop" | "time_series") { 2 } else { 4 };
+        if matches!(workload, "indexes" | "collections" | "contention" | "shop" | "time_series") {
+            2
+        } else {
+            4
+        };
     if OF_ONE_SHARD.contains(&workload) || !random.one_in(several_one_in) {
         return 1;
     }

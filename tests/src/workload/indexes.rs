@@ -151,6 +151,7 @@ impl Indexes {
         let kind =
             if in_snapshot || is_latest { "snapshot queries" } else { "transaction queries" };
         count("indexes", kind, 1);
+        count("indexes", "scoped queries", usize::from(context.client.0 >= context.clients));
         judge(query, &found, &all)?;
         let mut own = (0..RECORDS).map(|place| context.client.0 * RECORDS + place);
         own.try_for_each(|id| self.possible.judge(id, all.get(&id)))

@@ -86,6 +86,7 @@ workload_tests! {
     serializability: StaleReads, LostWrites, TornWrites, ForgottenConditions, FalseRevisions,
         FalseFailures, Rollbacks;
     shop: LostWrites, TornWrites, SkippedEvents;
+    collections: LostWrites, StaleReads;
     time_series: LostWrites;
     mixed: LostWrites;
     contention: LostWrites, RepeatedWrites, TornWrites, ForgottenConditions, FalseFailures;

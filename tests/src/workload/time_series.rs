@@ -2,10 +2,12 @@
 //!
 //! Invariant: each acknowledged point is stored once, and every aggregate is that of the points.
 //! Each client writes its own series, with late and repeated points, alone and in long runs. All
-//! series share a journal, which any client folds. The points expire, but their roll-ups stay.
+//! series share a journal, which any client folds. Some writes are part of cross-shard
+//! transactions. The points expire, but their roll-ups stay until a client drops its series.
 
 use std::collections::BTreeMap;
 
+use aspen_core::{Key, Value};
 use aspen_layers::time_series::{
     Aggregate, Point, PointBatch, Query, RollupOptions, Selector, Series, TimeSeries,
     TimeSeriesError, TimeSeriesLayer, TimeSeriesOptions,
@@ -72,7 +74,17 @@ impl TimeSeriesWorkload {
         let written = async {
             let mut batch = PointBatch::new();
             times.clone().try_for_each(|at| batch.push(series, Point::new(at, value)))?;
-            Ok::<_, ShopFailure>(metrics.ingest(batch).await?)
+            // A transaction refuses points that have expired.
+            if start < END_NS - KEPT_NS || random.one_in(2) {
+                return Ok::<_, ShopFailure>(metrics.ingest(batch).await?);
+            }
+            let (beside, database) =
+                (Key::new(format!("beside/{value}")).expect("it is short"), context.database());
+            let in_transaction = database.run(async |tx| {
+                tx.set(beside.clone(), Value::default())?;
+                metrics.ingest_in(&tx, batch.clone()).await
+            });
+            Ok(in_transaction.await?)
         };
         let result = context.run_or_abandon(Box::pin(written)).await;
         let is_too_old = matches!(&result, Some(Ok(ingested)) if ingested.too_old > 0);
@@ -84,6 +96,27 @@ impl TimeSeriesWorkload {
                 true => writes.acknowledged = Some(value),
                 false => writes.unknown.push(value),
             }
+        }
+        Ok(())
+    }
+
+    /// Repeats a drop until it succeeds, because an abandoned one could remove later points.
+    async fn drop_series(
+        &self,
+        context: &Context,
+        metrics: &TimeSeries,
+        series: &Series,
+    ) -> Result<(), Violation> {
+        let mut is_dropped = false;
+        while !is_dropped && !context.stop.is_set() {
+            let drop = async { Ok(metrics.drop_series(&Selector::only(series)).await?) };
+            let outcome = outcome_of(context.run_or_abandon(Box::pin(drop)).await)?;
+            is_dropped = matches!(outcome, WriteOutcome::Applied(_));
+            context.think().await;
+        }
+        count("time_series", "drops", usize::from(is_dropped));
+        for writes in self.0.lock().entry(series.clone()).or_default().values_mut() {
+            writes.unknown.extend(writes.acknowledged.take().filter(|_| !is_dropped));
         }
         Ok(())
     }
@@ -149,7 +182,10 @@ impl Workload for TimeSeriesWorkload {
                 continue;
             };
             let choice = context.random.below(40);
-            if choice >= 12 {
+            if context.random.one_in(100) {
+                self.drop_series(&context, metrics, &series).await?;
+            }
+            if choice >= 12 && !context.stop.is_set() {
                 self.write(&context, metrics, &series).await?;
                 continue;
             }

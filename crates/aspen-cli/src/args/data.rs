@@ -120,7 +120,7 @@ pub(crate) struct ImportArgs {
     /// If records differ but have the same key or id, keep the last one instead of failing.
     #[arg(long)]
     pub(crate) keep_last: bool,
-    /// What to do with a row that is labelled as a total (default: skip it if it has the sums).
+    /// What to do with a row of totals (default: skip it if it has a label and the sums).
     #[arg(long, value_name = "ACTION", value_parser = ["keep", "skip"], requires = "collection")]
     pub(crate) total_row: Option<String>,
     /// Accept the file member/snap/db of a stopped etcd, which has no checksum (etcd-snapshot).

@@ -51,6 +51,9 @@ impl TimeSeries {
         fn series(selector: &Selector) -> Vec<Series>;
         fn drop_series(selector: &Selector) -> u64;
         fn set_retention(retention: Option<Duration>) -> ();
+        fn set_retention_with(
+            retention: Option<Duration>, rollups: &[time_series::RollupOptions]
+        ) -> ();
         fn expire() -> Expired;
     }
 }

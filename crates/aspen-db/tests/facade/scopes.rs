@@ -15,6 +15,14 @@ struct Note {
     id: u8,
 }
 
+#[derive(Debug, Serialize, Deserialize, DocumentType)]
+struct Tagged {
+    #[document(id)]
+    id: u8,
+    #[document(index)]
+    tag: String,
+}
+
 fn assert_refused<T: std::fmt::Debug>(result: Result<T>, cause: &str) {
     let message = result.unwrap_err().to_string();
     assert!(message.contains(cause), "{message}");
@@ -126,6 +134,12 @@ async fn plain_writes_leave_the_keys_of_layers_alone() -> Result<()> {
         .await?
         .record(&Series::new("w", [("a", "1")])?, UNIX_EPOCH, 1.0)
         .await?;
+    for (name, placement) in [("a", "local"), ("b", "local:3"), ("c", "global")] {
+        for db in [db.clone(), db.namespace("app/")?, db.namespace("one\0")?] {
+            let tagged = db.collection_with_placement(name, placement.parse().unwrap()).await?;
+            tagged.insert(&Tagged { id: 1, tag: "red".to_owned() }).await?;
+        }
+    }
     let before = db.prefix("").all().await?;
     for (key, _) in &before {
         assert_refused(db.put(key, "").await, "belongs to");
@@ -133,7 +147,31 @@ async fn plain_writes_leave_the_keys_of_layers_alone() -> Result<()> {
         assert_refused(db.transact(async |tx| tx.delete(key.clone())).await, "belongs to");
     }
     assert_eq!(db.prefix("").all().await?, before);
+    // It has the form of a document's key, but there is no such collection.
+    db.put(aspen_db::tuple::pack(&(7, 1, "id"))?, "").await?;
     db.put([&b"timeseries/"[..], &1_u64.to_be_bytes()].concat(), "").await
+}
+
+#[tokio::test]
+async fn no_handle_from_before_a_clear_reaches_a_new_collection() -> Result<()> {
+    let (tenant, mut old) = (Aspen::memory().await?.namespace("tenant/")?, Vec::new());
+    for number in 0..32 {
+        old.push(tenant.collection::<Note>(&format!("old-{number}")).await?);
+    }
+    let sequence = tenant.coordinator().sequence("ids", 1)?;
+    assert_eq!(sequence.next().await?, 0);
+    tenant.delete_prefix("tenant/").await?;
+    for number in 0..32 {
+        tenant.collection(&format!("new-{number}")).await?.insert(&Note { id: 1 }).await?;
+    }
+    for notes in old {
+        assert_refused(notes.get("1").await, "no collection");
+        assert_refused(notes.insert(&Note { id: 2 }).await, "no collection");
+    }
+    for _ in 0..2 {
+        assert_refused(sequence.next().await.map_err(Error::from), "was reset");
+    }
+    Ok(())
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ mod names;
 mod orders;
 mod statements;
 
+use aspen_db::raw::core::{Key, KeyValueStore};
 use aspen_db::raw::layers::document::{Collection, CollectionOptions, Collections, DocumentId};
 use aspen_db::raw::layers::index::Placement;
 use aspen_db::{Aspen, SqlValue};
@@ -134,6 +135,10 @@ async fn check(db: &Aspen, query: &str, refusal: Option<&str>) {
     }
 }
 
+async fn damage(db: &Aspen, key: Key) {
+    db.client().set(key, "damaged".try_into().unwrap()).await.unwrap();
+}
+
 async fn fails(db: &Aspen, query: &str, expected: &str) {
     let message = db.sql(query).await.expect_err(query).to_string();
     assert!(message.contains(expected), "{query}: {message}");
@@ -191,7 +196,7 @@ async fn a_condition_on_the_id_reads_no_other_row() {
     // Any query that decodes another row fails.
     for id in (0..120).filter(|id| *id != 7) {
         let key = stored.subspace().pack(&(1, id.to_string())).unwrap();
-        db.put(key.as_bytes(), "damaged").await.unwrap();
+        damage(&db, key).await;
     }
     fails(&db, "SELECT n FROM c WHERE n = 7", "as a row").await;
     for condition in ["= '7'", "= 7", "IN ('7', 'x')", "= 0 + (SELECT n FROM c WHERE id = 7)"] {
@@ -238,7 +243,7 @@ async fn a_collection_without_a_field_list_is_sampled() {
     let stored = collection(&db, "c", Placement::Global, usual.chain([last])).await;
     let list = stored.subspace().in_one_partition().pack(&(0, "fields")).unwrap();
     assert!(db.get(list.as_bytes()).await.unwrap().is_some());
-    db.delete(list.as_bytes()).await.unwrap();
+    db.client().delete(list).await.unwrap();
     for condition in ["_id = 299", "_id = 299 LIMIT 9", "_doc ->> 'doc' = 'pdf'"] {
         let fields = "_doc ->> 'id', _doc ->> 'name', _doc ->> 'doc'";
         let query = format!("SELECT {fields} FROM c WHERE {condition}");

@@ -13,6 +13,7 @@ use futures_util::future::BoxFuture;
 use serde_json::{Value as Json, json};
 
 use crate::call::Call;
+use crate::kept_collections::KeptCollections;
 use crate::problem::{Problem, Result, invalid};
 use crate::reply::Reply;
 
@@ -37,16 +38,17 @@ impl OpenCollections {
 }
 
 async fn path(call: &Call) -> Result<Vec<String>> {
-    resolve(call, &call.namespace, call.params.required("name")?).await
+    let path = split(call.params.required("name")?)?;
+    Ok(Collections::in_namespace(&call.namespace).resolve(call.database(), path).await?)
 }
 
-async fn resolve(call: &Call, namespace: &Namespace, name: &str) -> Result<Vec<String>> {
+fn split(name: &str) -> Result<Vec<String>> {
     let path: Vec<_> = name.split('/').map(str::to_owned).collect();
     // An empty part may come from an unset variable, and must not select the parent.
     if path.iter().any(String::is_empty) {
         return Err(invalid("name", "a part of the path is empty"));
     }
-    Ok(Collections::in_namespace(namespace).resolve(call.database(), path).await?)
+    Ok(path)
 }
 
 pub(super) async fn open(call: &Call) -> Result<Collection> {
@@ -59,8 +61,10 @@ fn open_named<'a>(
     name: &'a str,
 ) -> BoxFuture<'a, Result<Collection>> {
     Box::pin(async {
-        let path = resolve(call, namespace, name).await?;
-        Ok(Collections::in_namespace(namespace).open(call.database(), path).await?)
+        // A handle that was opened in a snapshot reads only that.
+        let of_snapshot = call.snapshot.is_some().then(KeptCollections::default);
+        let kept = of_snapshot.as_ref().unwrap_or(&call.caller.collections);
+        Ok(kept.open(call.database(), namespace, split(name)?).await?)
     })
 }
 

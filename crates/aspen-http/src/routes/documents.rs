@@ -181,11 +181,7 @@ pub(super) async fn explain(call: &mut Call) -> Result<Reply> {
 }
 
 async fn open_with_index(call: &Call, body: &Object<'_>) -> Result<Collection> {
-    let mut documents = open(call).await?;
-    // A handle that was opened in a snapshot reads only that.
-    if call.snapshot.is_none() {
-        documents = call.caller.queried.reuse(documents);
-    }
+    let documents = open(call).await?;
     Ok(body.text("index")?.map(|name| documents.using_index(name)).unwrap_or(documents))
 }
 

@@ -5,7 +5,7 @@ use aspen_core::{
     Compare, CompareOperator, Key, KeyRange, KeyValue, KeyValueStore, Operation, OperationResult,
     ReadRequest, Revision, Transaction, TransactionOutcome, Value, WriteCommand,
 };
-use aspen_layers::check_plain_write;
+use aspen_layers::PlainWrites;
 use aspen_text::Dialect::Http;
 use axum::http::StatusCode;
 use axum::http::header::ETAG;
@@ -33,13 +33,13 @@ pub(super) async fn get(call: &Call) -> Result<Reply> {
 
 pub(super) async fn put(call: &mut Call) -> Result<Reply> {
     let (key, value) = (call.params.key()?, call.value().await?);
-    check_plain_write(&key)?;
+    PlainWrites::check_keys(&*call.store().await?, std::slice::from_ref(&key)).await?;
     set(call, key, value).await
 }
 
 pub(super) async fn delete(call: &Call) -> Result<Reply> {
     let key = call.params.key()?;
-    check_plain_write(&key)?;
+    PlainWrites::check_keys(&*call.store().await?, std::slice::from_ref(&key)).await?;
     remove(call, key).await
 }
 

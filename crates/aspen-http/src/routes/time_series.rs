@@ -4,15 +4,15 @@ use std::ops::Range;
 
 use aspen_core::runtime;
 use aspen_layers::time_series::{
-    Fill, Point, PointBatch, Query, Selector, Series, TIMESTAMP_NS_MAX, TimeSeries,
+    Fill, Point, PointBatch, Query, RollupOptions, Selector, Series, TIMESTAMP_NS_MAX, TimeSeries,
     TimeSeriesLayer, TimeSeriesOptions,
 };
 use aspen_text::Dialect::Http;
 use aspen_text::fields::{InputError, Object, error};
 use aspen_text::tag_condition::selector;
 use aspen_text::time_series::{
-    WindowWidth, groups_json, parse_aggregate, parse_retention, parse_rollup, parse_window,
-    points_json, series_json,
+    WindowWidth, groups_json, parse_aggregate, parse_retention, parse_rollup, parse_width,
+    parse_window, points_json, series_json,
 };
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value as Json, json};
@@ -46,12 +46,13 @@ pub(super) async fn series(call: &Call) -> Result<Reply> {
 
 pub(super) async fn create(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
-    let body = Object::new("", &body, &["retain", "rollups", "percentiles"])?;
+    let body = Object::new("", &body, &["retain", "rollups", "percentiles", "bucket"])?;
     let mut options = TimeSeriesOptions { retention_ns: retention(&body)?, ..Default::default() };
     if body.get("rollups").is_some() {
-        let rollups: Result<_, String> =
-            body.texts("rollups")?.iter().map(|text| parse_rollup(text)).collect();
-        options.rollups = rollups.map_err(|problem| invalid("rollups", problem))?;
+        options.rollups = rollups(&body)?;
+    }
+    if let Some(bucket) = body.text("bucket")? {
+        options.bucket_ns = parse_width(bucket).map_err(|problem| invalid("bucket", problem))?;
     }
     options.percentiles = body.get("percentiles").is_none() || body.flag("percentiles")?;
     layer(call).create(call.params.required("name")?, options).await?;
@@ -60,10 +61,15 @@ pub(super) async fn create(call: &mut Call) -> Result<Reply> {
 
 pub(super) async fn set_retention(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
-    let body = Object::new("", &body, &["retain"])?;
+    let body = Object::new("", &body, &["retain", "rollups"])?;
     body.required("retain", Object::text)?;
-    open(call).await?.set_retention(retention(&body)?).await?;
+    open(call).await?.set_retention_with(retention(&body)?, rollups(&body)?).await?;
     Ok(json!({}).into())
+}
+
+fn rollups(body: &Object<'_>) -> Result<Vec<RollupOptions>> {
+    let texts = body.texts("rollups")?;
+    texts.iter().map(|text| parse_rollup(text).map_err(|it| invalid("rollups", it))).collect()
 }
 
 fn retention(body: &Object<'_>) -> Result<Option<i64>> {

@@ -82,7 +82,14 @@ pub(super) fn survey(
     observer.warn(&advice.warnings(&schema, settings));
     observer.warn(&differences(&schema, existing));
     let (id, is_id_stored) = (id.map(str::to_owned), settings.id_field.is_some());
-    Ok(DocumentRows { schema, header, id, is_id_stored, skips_totals })
+    Ok(DocumentRows {
+        schema,
+        header,
+        id,
+        is_id_stored,
+        skips_totals,
+        keeps_totals: settings.keep_total_row,
+    })
 }
 
 /// Passes rows to `add` while it returns true. Returns whether it has seen all of the input.

@@ -3,7 +3,7 @@
 use std::io::BufRead;
 
 use aspen_core::{Key, Value};
-use aspen_layers::check_plain_write;
+use aspen_layers::PlainWrites;
 
 use super::document_warnings::DocumentWarnings;
 use super::rows::{RAW, RowConverter};
@@ -73,6 +73,7 @@ pub(super) fn read(
         rows: RowConverter::new(options.columns.clone()),
         duplicates: (warns || !options.keep_last).then(Duplicates::default),
         fields: warns.then(DocumentWarnings::default),
+        totals: total_row::LateTotals::default(),
         done: options.done,
         tail: Tail::default(),
         batch: Batch::default(),
@@ -103,6 +104,7 @@ struct BatchBuilder<'a> {
     rows: RowConverter,
     duplicates: Option<Duplicates>,
     fields: Option<DocumentWarnings>,
+    totals: total_row::LateTotals,
     done: Position,
     /// The input's last bytes before that. A last batch without records ends there too.
     tail: Tail,
@@ -113,13 +115,11 @@ impl BatchBuilder<'_> {
     /// Adds a record or leaves out a bad one; returns whether to go on.
     fn add(&mut self, record: FoundRecord, is_unterminated: bool) -> Result<bool, ImportError> {
         let line = record.line;
-        let table = self.options.documents.as_ref().and_then(|import| import.table.as_ref());
-        if table.is_some_and(|table| table.skips_totals)
-            && matches!(&record.content, Ok(Content::Row(row)) if total_row::is_labelled(row))
-        {
-            return Ok(true);
-        }
-        let parsed = self.parse(record, is_unterminated);
+        let parsed = match self.is_total(&record) {
+            Ok(true) => return Ok(true),
+            Ok(false) => self.parse(record, is_unterminated),
+            Err(problem) => Err(problem),
+        };
         match parsed.and_then(|parsed| self.check_duplicate(&parsed.0, line).map(|()| parsed)) {
             Ok((item, bytes)) => {
                 if let (Some(fields), Some(import)) = (&mut self.fields, &self.options.documents) {
@@ -140,6 +140,20 @@ impl BatchBuilder<'_> {
                 Ok(true)
             }
             Err(problem) => Err(ImportError::invalid_line(line, problem)),
+        }
+    }
+
+    /// Returns whether a record is a total to leave out. Fails if it may be one.
+    fn is_total(&mut self, record: &FoundRecord) -> Result<bool, String> {
+        let table = self.options.documents.as_ref().and_then(|import| import.table.as_ref());
+        let (Some(table), Ok(Content::Row(row))) = (table, &record.content) else {
+            return Ok(false);
+        };
+        match table.keeps_totals {
+            _ if table.skips_totals && total_row::is_labelled(row) => Ok(true),
+            Some(true) => Ok(false),
+            Some(false) => Ok(self.totals.add(row).is_err()),
+            None => self.totals.add(row).map(|()| false),
         }
     }
 
@@ -175,7 +189,7 @@ impl BatchBuilder<'_> {
         }
         let key = [&self.options.prefix[..], &record.key].concat();
         let key = Key::new(key).map_err(|error| error.to_string())?;
-        check_plain_write(&key).map_err(|error| error.to_string())?;
+        PlainWrites::default().add(&key).map_err(|error| error.to_string())?;
         let value = Value::new(record.value).map_err(|error| error.to_string())?;
         let bytes = key.as_bytes().len() + value.len();
         Ok((Item::Pair(key, value), bytes))

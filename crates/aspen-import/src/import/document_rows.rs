@@ -20,6 +20,8 @@ pub(crate) struct DocumentRows {
     pub(crate) is_id_stored: bool,
     /// Whether rows that are labelled as totals are left out.
     pub(crate) skips_totals: bool,
+    /// Whether the user wants to keep totals, or to skip them, if they have said so.
+    pub(crate) keeps_totals: Option<bool>,
 }
 
 impl DocumentRows {

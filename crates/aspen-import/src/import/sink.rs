@@ -30,6 +30,8 @@ impl Sink {
         }
         match self {
             Self::Keys(store) => {
+                let keys: Vec<_> = pairs.iter().map(|(key, _)| key.clone()).collect();
+                aspen_layers::PlainWrites::check_keys(&**store, &keys).await?;
                 set_all(&**store, pairs).await.map_err(|error| ImportError::from(error).at(lines))
             }
             Self::Documents(collection) => write_documents(collection, documents, lines).await,

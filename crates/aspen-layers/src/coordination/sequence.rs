@@ -35,11 +35,19 @@ impl Sequence {
     /// from this handle.
     ///
     /// # Errors
-    /// See [`CoordinationError`]; also when there are no numbers left.
+    /// See [`CoordinationError`]; also when there are no numbers left, or a clear or a restore has
+    /// reset the sequence.
     pub async fn next(&self) -> Result<u64, CoordinationError> {
         let mut left = self.left.lock().await;
         if left.is_empty() {
-            *left = self.take_block().await?;
+            let block = self.take_block().await?;
+            if block.start < left.end {
+                // Every later block is below this, so the handle keeps failing.
+                *left = u64::MAX..u64::MAX;
+                let problem = "the sequence was reset by a clear or a restore; open it again";
+                return Err(InvalidRequest::new(problem).into());
+            }
+            *left = block;
         }
         let number = left.start;
         left.start += 1;

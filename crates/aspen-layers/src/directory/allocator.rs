@@ -118,6 +118,12 @@ impl Allocator {
     }
 }
 
+/// Returns a packed number of five bytes, far above the windows. None of its bytes is zero.
+pub(super) fn random_number() -> Result<Bytes, PackError> {
+    let number = (0..5).fold(0, |number, _| number << 8 | (1 + random_u64() % 255));
+    Ok(tuple::pack(&(number,))?.into())
+}
+
 /// Small windows keep prefixes short while there are few; large ones have room for many at once.
 fn window_len(start: u64) -> u64 {
     match start {

@@ -18,7 +18,7 @@ const FIELD_COLUMNS_MAX: usize = 1_000;
 const FIELD_COLUMN_BYTES_MAX: usize = 256;
 
 /// Field names in the order in which they first appeared.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) struct FieldList {
     names: Vec<String>,
     known: BTreeSet<String>,

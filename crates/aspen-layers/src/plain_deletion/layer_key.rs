@@ -1,9 +1,10 @@
 //! Recognizes the keys of layers by their form, because namespaces are not registered.
 
-use aspen_core::{InvalidRequest, Key};
+use aspen_core::Key;
 
 use crate::subspace::Subspace;
 use crate::table::is_entry_key;
+use crate::tuple::{Element, Tuple, unpack};
 
 /// Returns the layer that a key belongs to, in any namespace. Of a collection, only the header
 /// keys can be told from an application's own tuples.
@@ -12,27 +13,14 @@ pub(super) fn layer_of(key: &Key) -> Option<&'static str> {
         return Some("a table");
     }
     let bytes = key.as_bytes();
-    private_layer_of(bytes).or(is_directory_node(bytes).then_some("a collection or directory"))
-}
-
-/// Checks that a plain write of a key cannot damage a layer. A table's entries are open to it.
-///
-/// # Errors
-/// If the key has the form of a layer's own keys.
-pub fn check_plain_write(key: &Key) -> Result<(), InvalidRequest> {
-    match private_layer_of(key.as_bytes()).filter(|_| !is_entry_key(key)) {
-        None => Ok(()),
-        Some(layer) => Err(InvalidRequest::new(format!(
-            "nothing was written, because the key \"{}\" belongs to {layer}; use that layer's own \
-             calls, or another key",
-            key.as_bytes().escape_ascii()
-        ))),
-    }
+    private_layer_of(bytes).or(directory_nodes(bytes).next().map(|_| "a collection or directory"))
 }
 
 /// Knows only the forms that an application's keys do not have by chance.
-fn private_layer_of(key: &[u8]) -> Option<&'static str> {
-    if !key.contains(&0) {
+pub(super) fn private_layer_of(key: &[u8]) -> Option<&'static str> {
+    if is_directory_key(key) {
+        Some("a collection or directory")
+    } else if !key.contains(&0) {
         None
     } else if after(key, b"coordination/").any(is_primitive) {
         Some("a queue, lock or other coordination primitive")
@@ -46,11 +34,30 @@ fn private_layer_of(key: &[u8]) -> Option<&'static str> {
 /// Returns the catalog keys of the collections that a range's bound could lie inside. A directory's
 /// prefix is its namespace and a packed number.
 pub(super) fn possible_catalogs(bound: &[u8]) -> impl Iterator<Item = Key> {
-    let numbers = bound.iter().enumerate().filter(|(_, code)| matches!(code, 0x14..=0x1c));
-    let ends = numbers.map(|(at, code)| at + 1 + usize::from(code - 0x14));
-    ends.filter(|end| *end < bound.len()).filter_map(|end| {
-        Subspace::new(bound[..end].to_vec()).in_one_partition().pack(&(0, "indexes")).ok()
-    })
+    number_ends(bound).filter_map(|end| catalog_of(&bound[..end]))
+}
+
+/// Returns the catalog keys of the collections in which a key would be a record or an index entry.
+pub(super) fn possible_owners(key: &[u8]) -> impl Iterator<Item = Key> {
+    let is_in_area = |end: &usize| match &key[*end..] {
+        [0, area @ ..] | [_, 0, area @ ..] if is_area(area) => true,
+        area => is_area(area),
+    };
+    number_ends(key).filter(is_in_area).filter_map(|end| catalog_of(&key[..end]))
+}
+
+fn is_area(rest: &[u8]) -> bool {
+    matches!(rest, [0x14, 0x02, ..] | [0x15, 1..=3, _, ..]) && unpack::<Tuple>(rest).is_ok()
+}
+
+/// Returns the end of each packed number that more bytes follow.
+fn number_ends(key: &[u8]) -> impl Iterator<Item = usize> {
+    let numbers = key.iter().enumerate().filter(|(_, code)| matches!(code, 0x14..=0x1c));
+    numbers.map(|(at, code)| at + 1 + usize::from(code - 0x14)).filter(|end| *end < key.len())
+}
+
+fn catalog_of(prefix: &[u8]) -> Option<Key> {
+    Subspace::new(prefix.to_vec()).in_one_partition().pack(&(0, "indexes")).ok()
 }
 
 /// Returns what follows each occurrence of a marker.
@@ -75,13 +82,23 @@ fn is_collection_header(key: &[u8]) -> bool {
     key.ends_with(b"\x14\x02indexes\0") || key.ends_with(b"\x14\x02documents\0")
 }
 
-/// A node's key is the namespace, `0xfe`, and a packed prefix that starts with the namespace again.
-fn is_directory_node(key: &[u8]) -> bool {
-    (0..key.len()).any(|at| {
+fn is_directory_key(key: &[u8]) -> bool {
+    directory_nodes(key).filter_map(|node| unpack::<Tuple>(node).ok()).any(|tuple| {
+        match tuple.elements() {
+            [_, Element::Integer(_), Element::String(_)] => true,
+            [_, Element::Bytes(name), ..] => matches!(&name[..], b"layer" | b"version" | b"hca"),
+            _ => false,
+        }
+    })
+}
+
+/// Returns what may be the packed part of a node's key. That key is the namespace, `0xfe`, and a
+/// packed prefix that starts with the namespace again.
+fn directory_nodes(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    (0..key.len()).filter_map(|at| {
         let (namespace, rest) = key.split_at(at);
-        rest.strip_prefix(b"\xfe\x01").is_some_and(|packed| {
-            // Packing escapes a zero byte.
-            packed.starts_with(namespace.split(|byte| *byte == 0).next().unwrap_or_default())
-        })
+        let packed = rest.strip_prefix(b"\xfe\x01")?;
+        // Packing escapes a zero byte.
+        packed.starts_with(namespace.split(|byte| *byte == 0).next()?).then(|| &rest[1..])
     })
 }

@@ -13,7 +13,6 @@ from aspen_db import _json, _native
 from aspen_db._json import same
 from aspen_db._models import MISMATCH, build, id_field_of, require_preserved
 from aspen_db._query import JUNCTIONS, Condition, Where
-from aspen_db._scope import warn
 from aspen_db._shapes import Description
 from aspen_db._types import Document, Id, Page, T, as_list
 from aspen_db.errors import Error, InvalidError
@@ -42,10 +41,6 @@ class TableCodec(Generic[T]):
 
     def may_mean_starts_with(self, leading: list[object]) -> bool:
         return not self.has_tuple_keys and len(leading) == 1 and isinstance(leading[0], str | bytes)
-
-
-def warn_of_string_keys() -> None:
-    warn(UserWarning("`prefix` matches only tuple keys; use `starts_with` for strings and bytes"))
 
 
 class DocumentCodec(Generic[T]):

@@ -31,6 +31,8 @@ def _simplify(value: Any) -> Any:
     if isinstance(value, date | time):
         return value.isoformat()
     if isinstance(value, timedelta):
+        if timedelta(seconds=value.total_seconds()) != value:
+            raise ValueError(f"{value!r} is too precise for its length; round it to seconds")
         return value.total_seconds()
     if isinstance(value, Decimal):
         return _decimal(value)

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from aspen_db import _native
 from aspen_db._json import encode
+from aspen_db._scope import note_writer
 from aspen_db._types import Data, Duration
 
 
@@ -45,6 +46,7 @@ class TransactionQueue:
 
         Only a delayed message has a reference, which the same transaction can store.
         """
+        note_writer()
         return self._handle.send_in(self._tx, encode_body(body), delay)
 
 

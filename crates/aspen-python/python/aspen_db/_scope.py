@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import inspect
-import warnings
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -14,6 +13,7 @@ from typing import Any, TypeVar, cast
 from aspen_db.errors import InvalidError
 
 F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
+W = TypeVar("W", bound=Callable[..., Any])
 
 _current: ContextVar[Attempt | None] = ContextVar("aspen_db.attempt", default=None)
 
@@ -21,8 +21,8 @@ _current: ContextVar[Attempt | None] = ContextVar("aspen_db.attempt", default=No
 class Attempt:
     """A context manager around one run of a transaction's function."""
 
-    def __init__(self, database: int) -> None:
-        self.database = database
+    def __init__(self, database: int, current_task: Callable[[], Any]) -> None:
+        self.database, self.current_task = database, current_task
         # A transaction of another database may enclose this one.
         self.outer = _current.get()
 
@@ -30,6 +30,7 @@ class Attempt:
         # A task that the function starts inherits the context, and may outlive the attempt.
         self.is_running = True
         self.writes: list[CoroutineType[Any, Any, Any]] = []
+        self.writers: set[Any] = set()
         self._token = _current.set(self)
 
     def __exit__(self, error_type: object, *_: object) -> None:
@@ -52,8 +53,33 @@ class Attempt:
                     f"`{write.__name__}` was still running when the function returned; wait for "
                     "every write, as `asyncio.gather` does with `return_exceptions=True`"
                 )
+        if not all(task.done() for task in self.writers - {self.current_task()}):
+            problem = problem or (
+                "a task that has written was still running when the function returned; wait for "
+                "it, as `asyncio.gather` does with `return_exceptions=True`"
+            )
         if problem:
             raise InvalidError(f"{problem}; the transaction wrote nothing")
+
+
+def note_writer() -> Attempt | None:
+    """Fail the transaction if its function returns before the calling task has finished."""
+    if not (attempt := _current.get()) or not attempt.is_running:
+        return None
+    if task := attempt.current_task():
+        attempt.writers.add(task)
+    return attempt
+
+
+def buffered(write: W) -> W:
+    """Mark a write that needs no `await`; see `note_writer`."""
+
+    @functools.wraps(write)
+    def noted(*args: Any, **kwargs: Any) -> Any:
+        note_writer()
+        return write(*args, **kwargs)
+
+    return cast(W, noted)
 
 
 def must_await(write: F) -> F:
@@ -62,7 +88,7 @@ def must_await(write: F) -> F:
     @functools.wraps(write)
     def start(*args: Any, **kwargs: Any) -> Any:
         coroutine: Any = write(*args, **kwargs)
-        if (attempt := _current.get()) and attempt.is_running:
+        if attempt := note_writer():
             attempt.writes.append(coroutine)
         return coroutine
 
@@ -89,11 +115,3 @@ def outside() -> Generator[None]:
         yield
     finally:
         _current.reset(token)
-
-
-def warn(warning: Warning) -> None:
-    """Issue a warning at the caller's line, however deep in this package it arises."""
-    level, frame = 1, inspect.currentframe()
-    while frame and frame.f_globals.get("__name__", "").startswith("aspen_db."):
-        level, frame = level + 1, frame.f_back
-    warnings.warn(warning, stacklevel=level)

@@ -14,7 +14,7 @@ use super::letter::Delivery;
 use super::peers::{PeerAnswer, kind_of};
 use super::{Kind, Party, Server, SimNetwork};
 use crate::sim::oracle::{Oracle, Replica};
-use crate::workload::READ_ONLY_CLIENT;
+use crate::workload::{READ_ONLY_CLIENT, SCOPED_CLIENT, scoped_ticket};
 
 /// How many requests of clients share a batch, at most, as a real connection gathers them.
 const BATCH_MAX: usize = 32;
@@ -149,15 +149,30 @@ async fn answer_join(handlers: Handlers, delivery: Delivery) {
 }
 
 async fn answer_encoded(handlers: Handlers, delivery: Delivery) {
-    if let Ok(request) = decode(&delivery) {
+    if let Ok(request) = decode(&delivery)
+        && let Some(handler) = handler_for(&handlers, delivery.from).await
+    {
         let batch = vec![ClientRequest::Encoded(request)];
-        let answer = handlers.requests.handle(caller(delivery.from), batch).await.remove(0);
+        let answer = handler.handle(caller(delivery.from), batch).await.remove(0);
         reply(delivery, &answer.into_encoded());
     }
 }
 
+/// Returns `None` if the node cannot verify the caller's ticket now. Its messages are then lost.
+async fn handler_for(handlers: &Handlers, from: Party) -> Option<Arc<dyn RequestHandler>> {
+    let requests = handlers.requests.clone();
+    match from {
+        Party::Client(SCOPED_CLIENT) => Some(requests.for_ticket(scoped_ticket().id).await.ok()?),
+        _ => Some(requests),
+    }
+}
+
 fn caller(from: Party) -> Caller {
-    let rights = if from == Party::Client(READ_ONLY_CLIENT) { Rights::Read } else { Rights::Admin };
+    let rights = match from {
+        Party::Client(READ_ONLY_CLIENT) => Rights::Read,
+        Party::Client(SCOPED_CLIENT) => Rights::Write,
+        _ => Rights::Admin,
+    };
     Caller { endpoint: from.endpoint(), rights, expires_ms: None }
 }
 
@@ -170,7 +185,8 @@ async fn answer_clients(handlers: Handlers, from: Party, batch: Vec<Delivery>) {
             deliveries.push(delivery);
         }
     }
-    let answers = handlers.requests.handle(caller(from), requests).await;
+    let Some(handler) = handler_for(&handlers, from).await else { return };
+    let answers = handler.handle(caller(from), requests).await;
     assert_eq!(answers.len(), deliveries.len(), "one answer per request");
     for (delivery, answer) in deliveries.into_iter().zip(answers) {
         reply(delivery, &answer);

@@ -13,7 +13,7 @@ use aspen_core::{
     Rejection, Revision, SCAN_RESULTS_MAX, ScanRequest, Transaction, TransactionOutcome,
     WriteCommand, WriteError, WriteFailure,
 };
-use aspen_layers::{Namespace, PlainDeletion, check_plain_write};
+use aspen_layers::{Namespace, PlainDeletion, PlainWrites};
 use aspen_text::Dialect;
 use serde_json::json;
 
@@ -33,7 +33,7 @@ pub(crate) async fn set(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let key = args.encoding.key(&args.key)?;
-    check_plain_write(&key)?;
+    PlainWrites::check_keys(store, std::slice::from_ref(&key)).await?;
     let value = match (&args.file, &args.value) {
         (Some(path), _) => value_from(path)?,
         (None, Some(value)) if value == "-" => value_from(Path::new("-"))?,
@@ -62,7 +62,7 @@ pub(crate) async fn expire(
         ));
     };
     let key = args.encoding.key(&args.key)?;
-    check_plain_write(&key)?;
+    PlainWrites::check_keys(client, std::slice::from_ref(&key)).await?;
     let expiry = args.ttl.map(Expiry::After).or(args.expires_at).unwrap_or(Expiry::Never);
     if !Database::new(Arc::new(client.clone())).expire(&key, expiry).await? {
         output.remark(format!("key not found: {}", text::excerpt(key.as_bytes(), 200)));
@@ -77,7 +77,7 @@ pub(crate) async fn incr(
     by: i64,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    check_plain_write(&key)?;
+    PlainWrites::check_keys(store, std::slice::from_ref(&key)).await?;
     let operation = AtomicOperation::Add(input::value(&by.to_le_bytes())?);
     let success = vec![Operation::Atomic { key: key.clone(), operation }, Operation::Get { key }];
     let outcome =
@@ -112,6 +112,10 @@ pub(crate) async fn del(
         (WriteCommand::DeleteRange { range }, Some(namespace)) if !args.all => {
             PlainDeletion::new(namespace, range)?.command(store).await?
         }
+        (WriteCommand::DeleteMulti { keys }, _) => {
+            PlainWrites::check_keys(store, &keys).await?;
+            WriteCommand::DeleteMulti { keys }
+        }
         (deletion, _) => deletion,
     };
     let (deleted, revision) = match store.write(deletion.clone()).await {
@@ -135,9 +139,7 @@ fn deletion(args: &DelArgs) -> Result<WriteCommand, CliError> {
         (Some(prefix), _) => KeyRange::prefix(bytes(prefix)?),
         (None, Some([from, to])) => KeyRange::half_open(bytes(from)?, bytes(to)?),
         (None, _) => {
-            let keys = args.encoding.keys(&args.keys)?;
-            keys.iter().try_for_each(check_plain_write)?;
-            return Ok(WriteCommand::DeleteMulti { keys });
+            return Ok(WriteCommand::DeleteMulti { keys: args.encoding.keys(&args.keys)? });
         }
     };
     check_removal(&range).map_err(CliError::Invalid)?;
@@ -198,7 +200,7 @@ pub(crate) async fn cas(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let key = args.encoding.key(&args.key)?;
-    check_plain_write(&key)?;
+    PlainWrites::check_keys(store, std::slice::from_ref(&key)).await?;
     let expected = args.expect.as_ref().map(|text| input::value(text.as_bytes())).transpose()?;
     let value = input::value(args.new.as_bytes())?;
     let outcome = store.write(WriteCommand::CompareAndSwap { key, expected, value }).await?;

@@ -29,12 +29,11 @@ async fn columns_are_detected_and_windows_follow_the_calendar() {
     }
     shell.fails("ts query m open --window 1M2d", "whole number").await;
     shell.fails("ts query m open --from 01/02/2000", "unambiguous").await;
-    for (query, remark) in [
-        ("opne", "no series has the metric"),
-        ("open --from 1960 --by symbl", "has the tag \"symbl\""),
-        ("open --from 1600", "1600 is read as nanoseconds"),
-        ("open --from -1h", "no points between"),
-    ] {
+    shell.fails("ts query m open --from 1960 --by symbl", "has the tag \"symbl\"").await;
+    shell.fails("ts query m open --from 1600", "1600 is not a year").await;
+    for (query, remark) in
+        [("opne", "no series has the metric"), ("open --from -1h", "no points between")]
+    {
         let (_, remarks) = shell.run(&format!("ts query m {query}")).await.unwrap();
         assert!(remarks.contains(remark), "{remarks}");
     }

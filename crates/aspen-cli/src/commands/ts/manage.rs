@@ -1,8 +1,6 @@
 //! The commands `aspen ts create`, `list`, `series`, `retention` and `drop`.
 
-use aspen_layers::time_series::{
-    RollupOptions, Series, TimeSeries, TimeSeriesLayer, TimeSeriesOptions,
-};
+use aspen_layers::time_series::{Series, TimeSeries, TimeSeriesLayer, TimeSeriesOptions};
 use serde_json::{Value as Json, json};
 
 use super::{matching, selector, series_json, time};
@@ -92,7 +90,8 @@ pub(super) async fn retention(
 ) -> Result<(), CliError> {
     let mut series = layer.open(&args.name).await?;
     if args.points.is_some() || !args.rollup.is_empty() {
-        series = change(layer, &series, &args).await?;
+        let points = args.points.map_or(series.options().retention_ns, |retention| retention.0);
+        series = series.set_retention_with(points, args.rollup.clone()).await?;
     }
     if !args.run {
         return print_options(&series, output);
@@ -108,23 +107,6 @@ pub(super) async fn retention(
             expired.keys, expired.series
         )),
     }
-}
-
-async fn change(
-    layer: &TimeSeriesLayer,
-    series: &TimeSeries,
-    args: &RetentionArgs,
-) -> Result<TimeSeries, CliError> {
-    let options = series.options();
-    let points = args.points.map_or(options.retention_ns, |retention| retention.0);
-    let mut rollups: Vec<_> = options.rollups.iter().map(|rollup| rollup.retention_ns).collect();
-    for RollupOptions { width_ns, retention_ns } in &args.rollup {
-        let place = options.rollups.iter().position(|rollup| rollup.width_ns == *width_ns);
-        let width = time::width(Some(*width_ns));
-        let none = || CliError::Invalid(format!("there is no roll-up of {width}"));
-        rollups[place.ok_or_else(none)?] = *retention_ns;
-    }
-    Ok(layer.set_retention(&args.name, points, &rollups).await?)
 }
 
 pub(super) async fn drop(

@@ -50,8 +50,8 @@ pub(super) async fn query(
     }
     let from = time(args.from.as_deref().or(is_recent.then_some("-1h")), -TIMESTAMP_NS_MAX)?;
     let times = from..time(args.to.as_deref(), TIMESTAMP_NS_MAX)?;
-    for bound in [times.start, times.end].iter().filter(|bound| (1_000..=9_999).contains(*bound)) {
-        output.remark(format!("{bound} is read as nanoseconds; years range from 1685 to 2255"));
+    if let Some(bound) = [times.start, times.end].iter().find(|it| (1_000..=9_999).contains(*it)) {
+        return Err(CliError::Invalid(format!("{bound} is not a year from 1685 to 2255")));
     }
     let selector = selector(&collection, &args.metric, &args.selector.matchers).await?;
     if let Some(limit) = args.points {
@@ -69,7 +69,8 @@ pub(super) async fn query(
     for tag in args.by.iter().filter(|_| !groups.is_empty()) {
         let mut tags = groups.iter().flat_map(|group| &group.tags);
         if !tags.any(|(name, value)| name == tag && !value.is_empty()) {
-            output.remark(format!("no matching series has the tag {tag:?}; see `aspen ts series`"));
+            let problem = format!("no matching series has the tag {tag:?}; see `aspen ts series`");
+            return Err(CliError::Invalid(problem));
         }
     }
     let names: Vec<&str> = args.aggregate.iter().map(|(name, _)| name.as_str()).collect();

@@ -102,7 +102,7 @@ async fn an_index_reads_only_matching_documents() {
     }
     fails(&db, "SELECT n FROM c WHERE kind = 'a' AND code < 11", "`code` of `c` holds text").await;
     for id in ["6", "8"] {
-        db.put(stored.subspace().pack(&(1, id)).unwrap().as_bytes(), "damaged").await.unwrap();
+        damage(&db, stored.subspace().pack(&(1, id)).unwrap()).await;
     }
     fails(&db, "SELECT n FROM c WHERE +n = 7", "as a row").await;
     for condition in [

@@ -118,7 +118,7 @@ async fn a_short_answer_reads_few_documents() {
     let mut keys = db.database().snapshot().await.unwrap().stream(subspace);
     while let Some(entry) = keys.try_next().await.unwrap() {
         if String::from_utf8_lossy(entry.value.as_bytes()).contains(r#""created":4503,"#) {
-            db.put(entry.key.as_bytes(), "damaged").await.unwrap();
+            damage(&db, entry.key).await;
         }
     }
     fails(&db, "SELECT max(+created) FROM t", "as a row").await;

@@ -1,7 +1,7 @@
 //! The codec that stores documents as records of an indexed collection.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use aspen_core::InvalidRequest;
 use bytes::Bytes;
@@ -13,6 +13,9 @@ use super::place::{Arrays, Place, Reached};
 use crate::index::{Codec, CodecError, NoSuchField};
 use crate::tuple::Element;
 
+/// Parsing a whole document costs about as much as parsing this many single members.
+const MEMBERS_PARSED_MAX: u32 = 4;
+
 /// The codec of documents, with their ids as keys. It has the id and the JSON text of fields;
 /// indexes and queries read the values to compare by their places.
 pub(crate) struct DocumentCodec;
@@ -21,14 +24,14 @@ pub(crate) struct DocumentCodec;
 pub(crate) struct Body {
     text: Bytes,
     value: OnceLock<Value>,
-    /// Whether a single member was parsed.
-    is_visited: AtomicBool,
+    /// How often a single member was asked for.
+    visits: AtomicU32,
 }
 
 impl Body {
     /// The body of a value.
     pub(crate) fn of(value: Value) -> Self {
-        Self { text: value.to_string().into(), value: value.into(), is_visited: false.into() }
+        Self { text: value.to_string().into(), value: value.into(), visits: 0.into() }
     }
 
     pub(crate) fn text(&self) -> &Bytes {
@@ -39,17 +42,18 @@ impl Body {
         self.text
     }
 
-    /// Follows a path. Queries and indexes mostly ask a document for one field, so only that is
-    /// parsed at first.
+    /// Follows a path. Queries and indexes mostly ask a document for few fields, so only those
+    /// are parsed at first.
     pub(super) fn reach<T>(
         &self,
         place: &Place,
         arrays: Arrays,
         read: impl FnOnce(Reached<'_>) -> T,
     ) -> Result<T, InvalidRequest> {
-        let is_first = self.value.get().is_none() && !self.is_visited.swap(true, Ordering::Relaxed);
+        let is_early = self.value.get().is_none()
+            && self.visits.fetch_add(1, Ordering::Relaxed) < MEMBERS_PARSED_MAX;
         let has_fallback = place.fallbacks.first().is_some_and(|(at, _)| *at == 0);
-        let name = place.path.first_name().filter(|_| is_first);
+        let name = place.path.first_name().filter(|_| is_early);
         Ok(match name.and_then(|name| parse_member(&self.text, name)) {
             Some(Value::Null) if has_fallback => read(place.reach(0, self.value()?, arrays)),
             Some(member) => read(place.reach(1, &member, arrays)),
@@ -78,7 +82,7 @@ impl Codec for DocumentCodec {
 
     fn decode(&self, text: Bytes) -> Result<Body, CodecError> {
         std::str::from_utf8(&text).map_err(CodecError::new)?;
-        Ok(Body { text, value: OnceLock::new(), is_visited: false.into() })
+        Ok(Body { text, value: OnceLock::new(), visits: 0.into() })
     }
 
     fn field(&self, id: &(String,), body: &Body, path: &str) -> Result<Vec<Element>, NoSuchField> {

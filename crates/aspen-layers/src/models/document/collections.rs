@@ -12,6 +12,7 @@ use super::{Collection, CollectionOptions, DocumentError, Model};
 use crate::directory::{Directory, DirectoryError, DirectoryLayer};
 use crate::index::Intent;
 use crate::models::document_layout::LAYER;
+use crate::models::field_list::FieldList;
 use crate::subspace::Subspace;
 use crate::{Namespace, RemovalProgress};
 
@@ -60,8 +61,9 @@ impl Collections {
         options: CollectionOptions,
     ) -> Result<Collection, DocumentError> {
         let path = names(path);
+        let directories = self.directories.with_random_prefixes();
         let create = async |tx: Transaction| {
-            let directory = match self.directories.create(&tx, &path, LAYER).await {
+            let directory = match directories.create(&tx, &path, LAYER).await {
                 Err(DirectoryError::Exists { path }) => {
                     let is_dropping = self.is_dropping(&tx, &path).await?;
                     let name = if is_dropping { dropping(&path) } else { path.join("/") };
@@ -96,6 +98,32 @@ impl Collections {
             }
             opened => opened,
         }
+    }
+
+    /// Returns whether opening a path would give a handle like this one. Unless the path is nested,
+    /// that takes one read.
+    ///
+    /// # Errors
+    /// If a read fails.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn is_current(
+        &self,
+        path: &[String],
+        handle: &Collection,
+    ) -> Result<bool, DocumentError> {
+        let (subspace, opened) = (handle.subspace(), handle.opened());
+        let compare = async |tx: Transaction| {
+            let Some(link) = self.directories.link_key(&tx, path).await? else { return Ok(false) };
+            let keys = [link, Metadata::key(subspace)?, FieldList::key(subspace)?];
+            let [Some(prefix), metadata @ Some(_), fields] = &tx.get_many(&keys).await?[..] else {
+                return Ok(false);
+            };
+            Ok(prefix.as_bytes() == subspace.prefix()
+                && Metadata::from_stored(subspace, metadata.clone())? == opened.metadata
+                && opened.fields.knows(fields.clone()))
+        };
+        handle.database().run(compare).await
     }
 
     /// Returns whether a drop has removed the collection's metadata, but not yet its directory.

@@ -33,6 +33,11 @@ impl FieldRecorder {
         Self { key, committed: Mutex::new(stored.and_then(FieldList::decode).map(Arc::new)) }
     }
 
+    /// Returns whether a stored list is the one that this handle last saw.
+    pub(super) fn knows(&self, stored: Option<Value>) -> bool {
+        self.committed.lock().as_deref() == stored.and_then(FieldList::decode).as_ref()
+    }
+
     /// Returns whether the field `id` is known not to tell a document's id.
     pub(super) fn has_unrelated_ids(&self) -> bool {
         let committed = self.committed.lock();

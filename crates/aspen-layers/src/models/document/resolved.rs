@@ -1,13 +1,15 @@
 //! Resolves the paths and operands of a filter or an order, and reads their fields from documents.
 
 use std::collections::BTreeMap;
+use std::iter::repeat;
 use std::ops::Bound;
+use std::sync::OnceLock;
 
 use aspen_core::InvalidRequest;
 use serde_json::Value;
 
 use super::codec::Body;
-use super::field::{EXACT_PREFIX, FieldPath, ID_PATH, element, exact_element};
+use super::field::{EXACT_PREFIX, FieldPath, ID_PATH, exact_element};
 use super::model::ValueType;
 use super::place::{Arrays, KnownPlace, Place, Reached};
 use super::{DocumentError, operand};
@@ -36,6 +38,8 @@ pub(super) struct ResolvedField {
     pub(super) tests: Vec<Test>,
     pub(super) is_negated: bool,
     pub(super) is_ordered: bool,
+    /// Whether the first time in the order has a zone.
+    ordered_zone: OnceLock<bool>,
 }
 
 fn operands(test: &Test) -> Vec<&Element> {
@@ -242,6 +246,7 @@ impl ResolvedFields {
             tests: Vec::new(),
             is_negated: false,
             is_ordered: false,
+            ordered_zone: OnceLock::new(),
         })
     }
 }
@@ -306,6 +311,49 @@ impl ResolvedField {
         )))
     }
 
+    /// Refuses a number and a text that spells it. They differ, so `zip != 10001` would select the
+    /// document with `"10001"`.
+    pub(super) fn check_negated(&self, id: &str, values: &[Element]) -> Result<(), InvalidRequest> {
+        if !self.is_negated || self.holds != ValueType::Any {
+            return Ok(());
+        }
+        let listed = self.tests.iter().flat_map(operands);
+        let spells = |text: &Element, number: &Element| {
+            matches!((text, number), (Element::String(text), Element::Tuple(_))
+                if operand::coerced(ValueType::Number, text).as_ref() == Some(number))
+        };
+        let unlisted = values.iter().filter(|value| !listed.clone().any(|it| it == *value));
+        let mut pairs = unlisted.flat_map(|value| repeat(value).zip(listed.clone()));
+        let Some((value, given)) =
+            pairs.find(|(one, other)| spells(one, other) || spells(other, one))
+        else {
+            return Ok(());
+        };
+        let (path, value) = (&self.place.path, operand::shown(value));
+        Err(InvalidRequest::new(format!(
+            "cannot compare `{path}` with {:.60}: document {id} has {value:.60} there; write the \
+             value like that, or declare the field a decimal",
+            operand::shown(given)
+        )))
+    }
+
+    /// Refuses an order of times with and without a zone.
+    pub(super) fn check_ordered_zone(
+        &self,
+        id: &str,
+        form: &Element,
+    ) -> Result<(), InvalidRequest> {
+        let Some(is_zoned) = zone_of(&self.place, form) else { return Ok(()) };
+        (*self.ordered_zone.get_or_init(|| is_zoned) == is_zoned).ok_or_else(|| {
+            InvalidRequest::new(format!(
+                "cannot order by `{}`: document {id} has a time {} a zone there, unlike others; \
+                 rewrite the documents so that all or none have a zone",
+                self.place.path,
+                if is_zoned { "with" } else { "without" },
+            ))
+        })
+    }
+
     fn form(&self, id: &str, value: &Value) -> Result<Element, InvalidRequest> {
         let (form, path) = (self.place.form(value), &self.place.path);
         if let Some(is_zoned) = zone_of(&self.place, &form).filter(|it| Some(!it) == self.is_zoned)
@@ -325,9 +373,7 @@ impl ResolvedField {
         if fits || !self.is_modelled || !self.is_compared() {
             return Ok(form);
         }
-        // Such a model reads "7" as 7.
-        let read = value.is_string().then(|| operand::converted(self.holds, &element(value), true));
-        read.flatten().ok_or_else(|| {
+        value.as_str().and_then(|text| operand::coerced(self.holds, text)).ok_or_else(|| {
             InvalidRequest::new(format!(
                 "cannot compare `{path}`, which holds {}: document {id} has {:.60} there; rewrite that document",
                 self.holds,

@@ -38,7 +38,9 @@ impl FieldView<DocumentCodec> for DocumentView {
         body: &Body,
         path: &str,
     ) -> Option<Result<Vec<Element>, QueryError>> {
-        Some(self.fields.0.get(path)?.values(path, id, body).map_err(QueryError::from))
+        let field = self.fields.0.get(path)?;
+        let checked = |values: Vec<Element>| field.check_negated(id, &values).map(|()| values);
+        Some(field.values(path, id, body).and_then(checked).map_err(QueryError::from))
     }
 
     fn doubts(&self, index: &IndexDefinition<DocumentCodec>) -> Option<Vec<Doubt>> {
@@ -82,7 +84,7 @@ impl FieldView<DocumentCodec> for DocumentView {
                 "a text in a form of the model's own".to_owned()
             }
             (Element::String(text), ValueType::Any) => return Ok(field.refuse_if_vague(id, text)?),
-            _ => return Ok(()),
+            _ => return Ok(field.check_ordered_zone(id, value)?),
         };
         let path = &field.place.path;
         Err(InvalidRequest::new(format!(

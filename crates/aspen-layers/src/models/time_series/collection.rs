@@ -1,14 +1,16 @@
 //! The handle of an open collection.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use aspen_core::InvalidRequest;
 use aspen_core::runtime::boxed;
 use parking_lot::Mutex;
 
 use super::head::SeriesHead;
 use super::ingest::KnownSeries;
 use super::registry::{SeriesRegistry, within_selection};
-use super::{Selector, Series, TimeSeriesError, TimeSeriesLayer, TimeSeriesOptions};
+use super::{RollupOptions, Selector, Series, TimeSeriesError, TimeSeriesLayer, TimeSeriesOptions};
 
 /// A collection of time series. Cheap to clone.
 #[derive(Clone)]
@@ -35,11 +37,30 @@ impl TimeSeries {
     /// # Errors
     /// As [`TimeSeriesLayer::set_retention`].
     pub async fn set_retention(&self, retention_ns: Option<i64>) -> Result<(), TimeSeriesError> {
+        self.set_retention_with(retention_ns, Vec::new()).await.map(drop)
+    }
+
+    /// Changes how long points are retained, and the roll-ups of these widths. Returns a handle
+    /// with the new options.
+    ///
+    /// # Errors
+    /// As [`TimeSeriesLayer::set_retention`], or if no roll-up has one of the widths.
+    pub async fn set_retention_with(
+        &self,
+        retention_ns: Option<i64>,
+        rollups: Vec<RollupOptions>,
+    ) -> Result<Self, TimeSeriesError> {
         let change = move |options: &mut TimeSeriesOptions| {
             options.retention_ns = retention_ns;
+            for rollup in &rollups {
+                let own = options.rollups.iter_mut().find(|it| it.width_ns == rollup.width_ns);
+                let width = Duration::from_nanos(rollup.width_ns.unsigned_abs());
+                let missing = || InvalidRequest::new(format!("there is no roll-up of {width:?}"));
+                *own.ok_or_else(missing)? = *rollup;
+            }
             Ok(())
         };
-        self.change_options(&change).await.map(drop)
+        self.change_options(&change).await
     }
 
     /// Returns the series that match a selector, in sorted order.

@@ -101,6 +101,30 @@ fn a_scrape_is_one_request_and_logs_little() {
 }
 
 #[test]
+fn a_point_costs_no_more_to_write_among_more_series_or_after_more_history() {
+    let cost = |hosts: i64, days: i64| {
+        block_on(async move {
+            let (store, metrics) = metered().await;
+            let history = points((0..days * 1_440).map(|n| (-n * 60 * SECOND, reading(n))));
+            for host in 0..32 {
+                ingest(&metrics, &series(&host.to_string()), &history).await;
+            }
+            store.take();
+            for minute in 1..=100 {
+                scrape(&metrics, 0..hosts, minute * 60 * SECOND).await;
+            }
+            metrics.fold_all().await.unwrap();
+            store.take()[2] / hosts as usize / 100
+        })
+    };
+    // Chance decides about further folds, so the bound is the same for all.
+    for (hosts, days) in [(32, 1), (320, 1), (32, 10)] {
+        let bytes = cost(hosts, days);
+        assert!(bytes < 300, "{bytes} bytes for a point of {hosts} series with {days} days");
+    }
+}
+
+#[test]
 fn a_question_costs_the_same_among_more_series_and_after_more_history() {
     let cost = |dead: i64, days: i64| {
         block_on(async move {

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import closing
 
 from aspen_db import _native
-from aspen_db._blocking.calls import finished, wait
+from aspen_db._blocking.calls import current_task, finished, wait
 from aspen_db._scope import Attempt
 from aspen_db._types import T
 
@@ -15,7 +15,7 @@ def transact(db: _native.Database, body: Callable[[_native.Transaction], T]) -> 
         tx = wait(attempts.next(commit=False))
         while tx:
             try:
-                with Attempt(attempts.database()):
+                with Attempt(attempts.database(), current_task):
                     result = finished(body(tx))
             except Exception:
                 # The exception may come from an outdated read, and then there is another attempt.

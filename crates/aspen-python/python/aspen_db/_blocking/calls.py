@@ -29,6 +29,10 @@ def _batches(cursor: Cursor[T]) -> Iterator[list[T]]:
             wait(cursor.fill())
 
 
+def current_task() -> None:
+    return None
+
+
 def finished(result: T) -> T:
     """Check the result of calling a transaction's function."""
     if inspect.iscoroutine(result) or inspect.isgenerator(result):
@@ -42,4 +46,4 @@ def notify(observe: Callable[[T], object], event: T) -> None:
 
 
 # Only coroutines need these decorators.
-acquiring = must_await = unchanged
+acquiring = buffered = must_await = unchanged

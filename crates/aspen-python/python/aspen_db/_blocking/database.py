@@ -354,14 +354,16 @@ class Database:
         retention: Duration | None = None,
         rollups: Mapping[Duration, Duration | None] | None = None,
         percentiles: bool = True,
+        bucket: Duration | None = None,
     ) -> TimeSeries:
         """Open a collection of time series, creating it if needed.
 
-        `rollups` maps each width to how long it is kept, with None for no limit. If you pass any
-        option, an existing collection must have the same ones.
+        `rollups` maps each width to how long it is kept, with None for no limit. Points are deleted
+        a `bucket` at a time, by default a day. If you pass any option, an existing collection must
+        have the same ones.
         """
-        has_options = retention is not None or rollups is not None or not percentiles
-        options = retention, None if rollups is None else list(rollups.items()), percentiles
+        options = retention, None if rollups is None else list(rollups.items()), percentiles, bucket
+        has_options = options != (None, None, True, None)
         call = _native.TimeSeries.open(self._handle, name, options if has_options else None)
         return TimeSeries(wait(call))
 

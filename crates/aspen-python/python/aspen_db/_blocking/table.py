@@ -10,12 +10,13 @@ from typing import Any, cast, overload
 from aspen_db import _native
 from aspen_db._base import entries_of
 from aspen_db._blocking.attempts import transact
-from aspen_db._blocking.calls import acquiring, mapped, must_await, scan, wait
+from aspen_db._blocking.calls import acquiring, buffered, mapped, must_await, scan, wait
 from aspen_db._blocking.mapping import ReadMapping, TableMapping, TransactionMapping
 from aspen_db._blocking.streams import Feed
-from aspen_db._codec import TableCodec, warn_of_string_keys
+from aspen_db._codec import TableCodec
 from aspen_db._expiry import expiry, new_expiry
 from aspen_db._types import MISSING, Cursor, Duration, K, T, V, several
+from aspen_db.errors import InvalidError
 
 
 class _TableReads(ReadMapping[K, V]):
@@ -75,7 +76,7 @@ class _TableReads(ReadMapping[K, V]):
 
 
 class _CheckedPrefix:
-    """A cursor of tuple keys that warns if it is empty, and `starts_with` would not be."""
+    """A cursor of tuple keys that fails if it is empty, and `starts_with` would not be."""
 
     def __init__(self, table: _TableReads[Any, Any], cursor: Cursor[Any], first: object) -> None:
         self._table, self._cursor, self._first = table, cursor, first
@@ -87,8 +88,9 @@ class _CheckedPrefix:
     def take(self) -> list[Any] | None:
         batch, codec = self._cursor.take(), self._table._codec
         if batch and self._is_probing:
-            warn_of_string_keys()
-            return None
+            raise InvalidError(
+                "`prefix` matches only tuple keys; use `starts_with` for strings and bytes"
+            )
         if batch:
             codec.has_tuple_keys = True
         elif batch is None and not codec.has_tuple_keys and not self._is_probing:
@@ -115,6 +117,7 @@ class TransactionTable(_TableReads[K, V], TransactionMapping[K, V]):
         self._handle = native
         self._codec = codec
 
+    @buffered
     def put(
         self,
         key: K,
@@ -127,10 +130,12 @@ class TransactionTable(_TableReads[K, V], TransactionMapping[K, V]):
         """Set the value of a key; see `Database.put`."""
         self._handle.put(key, self._codec.encode(value), expiry(ttl, expires_at, keep_ttl))
 
+    @buffered
     def delete(self, key: K) -> None:
         """Delete a key if it exists."""
         self._handle.delete(key)
 
+    @buffered
     def clear(self) -> None:
         """Delete all entries."""
         self._handle.clear()
@@ -170,6 +175,7 @@ class TransactionTable(_TableReads[K, V], TransactionMapping[K, V]):
                 return last[0], self._codec.decode(found[0])
         raise KeyError("the table is empty")
 
+    @buffered
     def __setitem__(self, key: K, value: V) -> None:
         self._handle.put(key, self._codec.encode(value), None)
 

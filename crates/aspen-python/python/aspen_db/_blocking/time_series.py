@@ -151,9 +151,17 @@ class TimeSeries:
         )
         return decode_groups(wait(call), names)
 
-    def set_retention(self, retention: Duration | None) -> None:
-        """Set how long points are kept, or None for no limit. Later writes delete the rest."""
-        wait(self._handle.set_retention(retention))
+    def set_retention(
+        self,
+        retention: Duration | None,
+        *,
+        rollups: Mapping[Duration, Duration | None] | None = None,
+    ) -> None:
+        """Set how long points are kept, or None for no limit. Later writes delete the rest.
+
+        `rollups` does the same for the roll-ups of these widths.
+        """
+        wait(self._handle.set_retention(retention, list((rollups or {}).items())))
 
     def expire(self) -> int:
         """Delete what has expired now, as writes do gradually. Return how many series had any."""

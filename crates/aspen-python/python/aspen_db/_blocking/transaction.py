@@ -8,7 +8,7 @@ from datetime import datetime
 
 from aspen_db import _native
 from aspen_db._base import expect
-from aspen_db._blocking.calls import must_await, wait
+from aspen_db._blocking.calls import buffered, must_await, wait
 from aspen_db._blocking.coordination import Message, Queue
 from aspen_db._blocking.documents import Collection, TransactionCollection
 from aspen_db._blocking.key_reads import KeyReads
@@ -36,6 +36,7 @@ class Transaction(KeyReads):
     def __init__(self, native: _native.Transaction) -> None:
         self._handle = native
 
+    @buffered
     def put(
         self,
         key: Data,
@@ -48,10 +49,12 @@ class Transaction(KeyReads):
         """Set the value of a key; see `Database.put`."""
         self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl))
 
+    @buffered
     def delete(self, key: Data) -> None:
         """Delete a key if it exists."""
         self._handle.delete(key)
 
+    @buffered
     def delete_prefix(self, prefix: Data) -> None:
         """Delete every key that starts with a prefix."""
         self._handle.delete_prefix(prefix)

@@ -6,7 +6,7 @@ from contextlib import closing
 from aspen_db import _native
 from aspen_db._scope import Attempt
 from aspen_db._types import T
-from aspen_db.aio._calls import finished, wait
+from aspen_db.aio._calls import current_task, finished, wait
 
 
 async def transact(db: _native.Database, body: Callable[[_native.Transaction], Awaitable[T]]) -> T:
@@ -14,7 +14,7 @@ async def transact(db: _native.Database, body: Callable[[_native.Transaction], A
         tx = await wait(attempts.next(commit=False))
         while tx:
             try:
-                with Attempt(attempts.database()):
+                with Attempt(attempts.database(), current_task):
                     result = await finished(body(tx))
             except Exception:
                 # The exception may come from an outdated read, and then there is another attempt.

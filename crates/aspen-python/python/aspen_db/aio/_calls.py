@@ -13,6 +13,7 @@ from typing import Any, ParamSpec, TypeVar
 from weakref import WeakKeyDictionary
 
 from aspen_db import _native
+from aspen_db._scope import buffered as buffered
 from aspen_db._scope import must_await as must_await
 from aspen_db._types import Cursor, T
 
@@ -86,6 +87,14 @@ class mapped(AsyncIterator[T]):
 
     async def __anext__(self) -> T:
         return self._convert(await anext(self._items))
+
+
+def current_task() -> object:
+    try:
+        return asyncio.current_task()
+    except RuntimeError:
+        # `asyncio.to_thread` passes the context to a thread without an event loop.
+        return None
 
 
 def finished(result: Awaitable[T]) -> Awaitable[T]:

@@ -11,7 +11,7 @@ from aspen_db._expiry import expiry
 from aspen_db._messages import TransactionQueue, native_message
 from aspen_db._scope import outside
 from aspen_db._types import D, Data, Duration, K, V
-from aspen_db.aio._calls import must_await, wait
+from aspen_db.aio._calls import buffered, must_await, wait
 from aspen_db.aio._coordination import Message, Queue
 from aspen_db.aio._documents import Collection, TransactionCollection
 from aspen_db.aio._key_reads import KeyReads
@@ -35,6 +35,7 @@ class Transaction(KeyReads):
     def __init__(self, native: _native.Transaction) -> None:
         self._handle = native
 
+    @buffered
     def put(
         self,
         key: Data,
@@ -47,10 +48,12 @@ class Transaction(KeyReads):
         """Set the value of a key; see `Database.put`."""
         self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl))
 
+    @buffered
     def delete(self, key: Data) -> None:
         """Delete a key if it exists."""
         self._handle.delete(key)
 
+    @buffered
     def delete_prefix(self, prefix: Data) -> None:
         """Delete every key that starts with a prefix."""
         self._handle.delete_prefix(prefix)

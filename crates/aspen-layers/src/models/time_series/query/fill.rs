@@ -9,7 +9,8 @@ use super::{Query, Window, too_many_windows};
 use crate::time_series::head::NO_FLOOR;
 use crate::time_series::{Aggregate, TIMESTAMP_NS_MAX};
 
-/// The values of a window without points. Its count is always 0.
+/// The values of a window without points. Its count is always 0, and it never takes an increase from
+/// its neighbours.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fill {
     /// None.
@@ -62,11 +63,13 @@ pub(super) fn filled(query: &Query, found: Vec<Window>) -> Result<Vec<Window>, I
         at_ns = query.window_at(at_ns).end;
     }
     for (column, aggregate) in query.aggregates.iter().enumerate() {
-        fill_column(
-            &mut all,
-            column,
-            if *aggregate == Aggregate::Count { Fill::Value(0.0) } else { fill },
-        );
+        let fill = match (aggregate, fill) {
+            (Aggregate::Count, _) => Fill::Value(0.0),
+            // Repeating an increase would add to the total.
+            (Aggregate::Increase, Fill::Previous | Fill::Linear) => Fill::Null,
+            _ => fill,
+        };
+        fill_column(&mut all, column, fill);
     }
     Ok(all)
 }
