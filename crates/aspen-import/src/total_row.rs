@@ -5,9 +5,13 @@ use aspen_layers::document::tabular::parse_number;
 use crate::ImportError;
 use crate::reader::{Content, FoundRecord, Row};
 
-const LABELS: &str = "total totals subtotal sum totale totaal summe gesamt";
+const LABELS: [&str; 8] =
+    ["total", "totals", "subtotal", "sum", "totale", "totaal", "summe", "gesamt"];
 
 const FLAGS: &str = "pass --total-row skip or --total-row keep";
+
+/// A longer cell is a text, and is not searched for a number.
+const NUMBER_BYTES_MAX: usize = 48;
 
 /// The share by which a total may differ from the sum of rounded cells.
 const ROUNDING: f64 = 0.002;
@@ -19,7 +23,7 @@ pub(crate) fn is_labelled(row: &Row) -> bool {
 /// Returns whether a cell is like `Total`, `Total sales` or `Grand total`.
 pub(crate) fn is_label(cell: &str) -> bool {
     let mut words = cell.trim_end_matches([' ', ':']).splitn(2, ' ');
-    words.any(|word| LABELS.split(' ').any(|known| known.eq_ignore_ascii_case(word)))
+    words.any(|word| LABELS.iter().any(|known| known.eq_ignore_ascii_case(word)))
 }
 
 /// Returns whether a row has nothing but numbers after an empty first cell, as a total may.
@@ -111,6 +115,9 @@ impl LateTotals {
 
 /// Returns the number in a cell with both decimal marks, without a currency or unit.
 fn numbers_in(cell: &str) -> [Option<f64>; 2] {
+    if cell.len() > NUMBER_BYTES_MAX {
+        return [None; 2];
+    }
     let bare = cell.trim_matches(|it: char| !it.is_ascii_digit() && it != '-');
     match bare.parse::<i64>() {
         Ok(integer) => [Some(integer as f64); 2],
