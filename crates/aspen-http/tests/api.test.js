@@ -435,3 +435,10 @@ test("a server follows another one's changes to a collection", async () => {
   await other.ok("PATCH collections/kept/kinds", { n: "decimal" });
   assert.deepEqual((await api.ok("GET collections/kept")).kinds, { n: "decimal" });
 });
+
+test("no route for a plain key writes that of a layer", async () => {
+  const key = "coordination/queue/jobs%00x";
+  await api.fails("400 invalid", `PUT kv/${key}`, "x");
+  await api.fails("400 invalid", `DELETE kv/${key}`);
+  await api.fails("400 invalid", `PUT ttl/${key}?ttl_ms=1000`);
+});

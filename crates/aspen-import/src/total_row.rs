@@ -54,11 +54,6 @@ impl ColumnSums {
             .filter(|(totals, _)| totals.iter().flatten().any(|it| *it != 0.0))
             .map(move |(totals, sums)| totals.into_iter().zip(sums).any(is_sum))
     }
-
-    /// Returns whether a row has numbers, and all are these sums.
-    fn are_in(&self, total: &Row) -> bool {
-        self.compare(total).reduce(|all, is_sum| all && is_sum) == Some(true)
-    }
 }
 
 /// Decides about the first of `labels` labelled rows. `read` passes all rows to its argument.
@@ -102,9 +97,14 @@ pub(crate) struct LateTotals {
 impl LateTotals {
     /// Adds a row, or refuses it if it holds the sums of those before it.
     pub(crate) fn add(&mut self, row: &Row) -> Result<(), String> {
-        let is_odd = is_labelled(row) || !self.has_empty_first_cell && is_bare(row);
-        if is_odd && self.rows > 1 && self.sums.are_in(row) {
-            return Err(format!("its numbers are the sums of the rows above it; {FLAGS}"));
+        let sums = || self.sums.compare(row);
+        // Some cells of a bare row may be averages.
+        let is_total = match !self.has_empty_first_cell && is_bare(row) {
+            true => sums().any(|is_sum| is_sum),
+            false => is_labelled(row) && sums().reduce(|all, is_sum| all && is_sum) == Some(true),
+        };
+        if is_total && self.rows > 1 {
+            return Err(format!("it has the sums of the rows above it; {FLAGS}"));
         }
         self.has_empty_first_cell |= row.cell(0).is_empty();
         self.rows += 1;

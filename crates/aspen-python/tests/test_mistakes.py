@@ -241,11 +241,13 @@ def test_contention_and_slowness_are_told_apart(db):
 
 
 async def test_a_number_and_its_text_never_count_as_different(db):
-    places = await done(db.collection("places"))
+    places = await done(db.collection("places", indexes=[aspen_db.Index("zip", "zip")]))
     await done(places.insert_many([{"zip": "10001", "floor": 3}, {"zip": "00501", "floor": 4}]))
     for where in [field("zip") != 10001, field("floor") != "3"]:
         with pytest.raises(InvalidError, match="write the value like that"):
             await done(places.delete_where(where))
+        with pytest.raises(InvalidError, match="write the value like that"):
+            await done(places.count(where))
     assert await done(places.count(~field("zip").is_in([10001, "10001"]))) == 1
     assert await done(places.count()) == 2
 

@@ -149,6 +149,7 @@ async fn plain_writes_leave_the_keys_of_layers_alone() -> Result<()> {
     assert_eq!(db.prefix("").all().await?, before);
     // It has the form of a document's key, but there is no such collection.
     db.put(aspen_db::tuple::pack(&(7, 1, "id"))?, "").await?;
+    db.put(aspen_db::tuple::pack(&("users", 0, "documents"))?, "").await?;
     db.put([&b"timeseries/"[..], &1_u64.to_be_bytes()].concat(), "").await
 }
 

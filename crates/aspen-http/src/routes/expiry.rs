@@ -21,7 +21,7 @@ pub(super) async fn of_entry(call: &Call) -> Result<Reply> {
 }
 
 pub(super) async fn change_key(call: &Call) -> Result<Reply> {
-    change(call, call.params.key()?).await
+    change(call, super::keys::key_to_write(call).await?).await
 }
 
 pub(super) async fn change_entry(call: &Call) -> Result<Reply> {

@@ -32,15 +32,19 @@ pub(super) async fn get(call: &Call) -> Result<Reply> {
 }
 
 pub(super) async fn put(call: &mut Call) -> Result<Reply> {
-    let (key, value) = (call.params.key()?, call.value().await?);
-    PlainWrites::check_keys(&*call.store().await?, std::slice::from_ref(&key)).await?;
-    set(call, key, value).await
+    let value = call.value().await?;
+    set(call, key_to_write(call).await?, value).await
 }
 
 pub(super) async fn delete(call: &Call) -> Result<Reply> {
+    remove(call, key_to_write(call).await?).await
+}
+
+/// Returns the key in the path, unless it is a layer's.
+pub(super) async fn key_to_write(call: &Call) -> Result<Key> {
     let key = call.params.key()?;
     PlainWrites::check_keys(&*call.store().await?, std::slice::from_ref(&key)).await?;
-    remove(call, key).await
+    Ok(key)
 }
 
 /// Returns a key and its token. The problem for an absent key has a token too.

@@ -189,7 +189,8 @@ impl BatchBuilder<'_> {
         }
         let key = [&self.options.prefix[..], &record.key].concat();
         let key = Key::new(key).map_err(|error| error.to_string())?;
-        PlainWrites::default().add(&key).map_err(|error| error.to_string())?;
+        let advise = |error| format!("{error}; to copy a whole store, use `aspen backup`");
+        PlainWrites::default().add(&key).map_err(advise)?;
         let value = Value::new(record.value).map_err(|error| error.to_string())?;
         let bytes = key.as_bytes().len() + value.len();
         Ok((Item::Pair(key, value), bytes))

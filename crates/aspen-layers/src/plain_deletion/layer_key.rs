@@ -13,7 +13,8 @@ pub(super) fn layer_of(key: &Key) -> Option<&'static str> {
         return Some("a table");
     }
     let bytes = key.as_bytes();
-    private_layer_of(bytes).or(directory_nodes(bytes).next().map(|_| "a collection or directory"))
+    let is_collection = is_collection_header(bytes) || directory_nodes(bytes).next().is_some();
+    private_layer_of(bytes).or(is_collection.then_some("a collection or directory"))
 }
 
 /// Knows only the forms that an application's keys do not have by chance.
@@ -27,7 +28,8 @@ pub(super) fn private_layer_of(key: &[u8]) -> Option<&'static str> {
     } else if after(key, b"timeseries/").any(is_time_series) {
         Some("a time series collection")
     } else {
-        is_collection_header(key).then_some("a collection or directory")
+        let is_header = is_collection_header(key) && possible_owners(key).next().is_some();
+        is_header.then_some("a collection or directory")
     }
 }
 

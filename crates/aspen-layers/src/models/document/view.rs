@@ -68,6 +68,16 @@ impl FieldView<DocumentCodec> for DocumentView {
         index.columns().iter().zip(&tuples.columns).map(doubt).collect()
     }
 
+    fn check_filtered(
+        &self,
+        (id,): &(String,),
+        path: &str,
+        value: &Element,
+    ) -> Result<(), QueryError> {
+        let Some(field) = self.fields.0.get(path) else { return Ok(()) };
+        Ok(field.check_negated(id, std::slice::from_ref(value))?)
+    }
+
     fn check_ordered(
         &self,
         (id,): &(String,),

@@ -13,8 +13,9 @@ use super::entry::{IndexEntry, display_key};
 use super::keys::packed;
 use super::write::EntryDiff;
 use super::{Codec, IndexDefinition, IndexError, Reader};
+use crate::models::document_layout::integer_of;
 use crate::subspace::Subspace;
-use crate::tuple::Tuple;
+use crate::tuple::{Element, Tuple};
 
 /// The check of changed entries against a unique index.
 pub(crate) struct UniqueCheck<'a, C: Codec> {
@@ -67,13 +68,24 @@ impl<'a, C: Codec> UniqueCheck<'a, C> {
 
     fn not_unique(&self, key: &Key, value: &Value, other: &Value) -> IndexError {
         let owner = |value| self.owner(key, value).map(|key| display_key(&key));
-        let values = self.entries.unpack::<Tuple>(key).map(|tuple| tuple.to_string());
+        let shown = |all: Tuple| Tuple::from_iter(all.into_elements().into_iter().map(as_number));
+        let values = self.entries.unpack::<Tuple>(key).map(|tuple| shown(tuple).to_string());
         IndexError::NotUnique {
             index: self.definition.name.clone(),
             values: values.unwrap_or_default(),
             key: owner(value).unwrap_or_default(),
             other: owner(other).unwrap_or_default(),
         }
+    }
+}
+
+/// Returns the number that a document's index form stands for, or any other element unchanged.
+fn as_number(form: Element) -> Element {
+    let Element::Tuple(tuple) = &form else { return form };
+    match (integer_of(tuple), tuple.elements()) {
+        (Some(integer), _) => integer.into(),
+        (None, [float @ Element::Double(_)]) => float.clone(),
+        _ => form,
     }
 }
 

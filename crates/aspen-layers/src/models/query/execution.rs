@@ -190,7 +190,10 @@ impl<C: Codec> Execution<C> {
         let index = self.inner.definition(access.definition);
         self.work.count_read();
         let mut lookup = |path: &str| match index.value_at(path, &columns, &covered) {
-            Some(value) => Ok(vec![value.clone()]),
+            Some(value) => {
+                self.view.iter().try_for_each(|view| view.check_filtered(&key, path, value))?;
+                Ok(vec![value.clone()])
+            }
             None => Err(IndexError::corrupt("an entry", format!("it lacks `{path}`")).into()),
         };
         if !self.query.filter.holds(&mut lookup)? {

@@ -16,6 +16,9 @@ pub(crate) trait FieldView<C: Codec>: Send + Sync {
     /// Returns the doubt about each column, or `None` if the index may lack matching records.
     fn doubts(&self, index: &IndexDefinition<C>) -> Option<Vec<Doubt>>;
 
+    /// Refuses a value from an index entry that [`FieldView::values`] would refuse in a record.
+    fn check_filtered(&self, key: &C::Key, path: &str, value: &Element) -> Result<(), QueryError>;
+
     /// Refuses a value that has no place in an order.
     fn check_ordered(&self, key: &C::Key, path: &str, value: &Element) -> Result<(), QueryError>;
 }

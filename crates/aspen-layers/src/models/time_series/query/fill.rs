@@ -9,8 +9,8 @@ use super::{Query, Window, too_many_windows};
 use crate::time_series::head::NO_FLOOR;
 use crate::time_series::{Aggregate, TIMESTAMP_NS_MAX};
 
-/// The values of a window without points. Its count is always 0, and it never takes an increase from
-/// its neighbours.
+/// The values of a window without points. Its count is always 0, and it never takes an increase
+/// from its neighbours.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fill {
     /// None.
