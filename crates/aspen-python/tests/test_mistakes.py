@@ -252,16 +252,13 @@ async def test_a_number_and_its_text_never_count_as_different(db):
     assert await done(places.count()) == 2
 
 
-async def test_a_model_refuses_text_for_a_number_and_an_order_of_mixed_times(db):
+async def test_a_model_refuses_an_order_of_mixed_times(db):
     @dataclass
     class Visit:
-        guests: int
         at: datetime
 
     visits = await done(db.collection("visits", model=Visit))
     times = [datetime(2030, 1, 1), datetime(2030, 1, 2, tzinfo=timezone.utc)]
-    await done(visits.insert_many([Visit(0, at) for at in times]))
-    with pytest.raises(InvalidError, match="cannot compare `guests`"):
-        await done(visits.count(field("guests") == "0"))
+    await done(visits.insert_many([Visit(at) for at in times]))
     with pytest.raises(InvalidError, match="cannot order by `at`"):
         await done(visits.find_one(order_by="at"))

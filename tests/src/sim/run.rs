@@ -244,10 +244,7 @@ fn start_clients(
         let (oracle, cluster) = (cluster.oracle.clone(), cluster.clone());
         machine.spawn(async move {
             if client == workload::SCOPED_CLIENT {
-                let (admin, ticket) = (cluster.admin(client + 1), workload::scoped_ticket());
-                while !context.stop.is_set() && admin.request(&ticket).await.is_err() {
-                    seam::sleep(Duration::from_millis(100)).await;
-                }
+                issue_scoped_ticket(&cluster.admin(client + 1), &context.stop).await;
             }
             let result = workload.run(context).await;
             if let Err(violation) = &result {
@@ -259,6 +256,18 @@ fn start_clients(
     let reader = cluster.setup.checks_read_paths().then_some(workload::READ_ONLY_CLIENT);
     let scoped = cluster.setup.has_scoped_client().then_some(workload::SCOPED_CLIENT);
     (0..cluster.setup.clients).chain(reader).chain(scoped).map(start).collect()
+}
+
+/// Simulated nodes record a ticket but cannot return its text, so only the list shows success.
+async fn issue_scoped_ticket(admin: &aspen_client::Client, stop: &Stop) {
+    while !stop.is_set() {
+        let _ = admin.request(&workload::scoped_ticket()).await;
+        let listed = admin.request(&aspen_core::request::access::ListTickets).await;
+        if listed.is_ok_and(|tickets| !tickets.is_empty()) {
+            return;
+        }
+        seam::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// Creates a machine whose wall clock jumps every few seconds, until the clients stop.

@@ -152,7 +152,7 @@ impl Workload for DroppedCollections {
         let (mut own, mut handles) = (None, BTreeMap::new());
         while !context.stop.is_set() {
             context.think().await;
-            if context.random.one_in(3) {
+            if context.random.one_in(2) {
                 let next = context.run_or_abandon(Box::pin(self.step(&context, &mut own))).await;
                 if let Some(Ok(progress)) = next {
                     self.0.lock().insert(context.client.0, progress);

@@ -58,6 +58,9 @@ pub(super) fn shown(operand: &Element) -> String {
 
 /// Converts an operand of `=`, or one that `is_bound`. `None` means that it has no single meaning.
 pub(super) fn converted(holds: ValueType, operand: &Element, is_bound: bool) -> Option<Element> {
+    let parsed = |text: &str, is_wanted: fn(&Value) -> bool| {
+        serde_json::from_str(text).ok().filter(is_wanted).as_ref().map(element)
+    };
     match (holds, Operand::of(operand)) {
         _ if matches!(operand, Element::Null | Element::Bytes(_)) => Some(operand.clone()),
         (ValueType::Kind(kind), given) => of_kind(kind, given, is_bound),
@@ -65,7 +68,10 @@ pub(super) fn converted(holds: ValueType, operand: &Element, is_bound: bool) -> 
         (ValueType::Text | ValueType::Opaque, Operand::Kind(FieldKind::Uuid, text)) => {
             Some(text.into())
         }
-        (ValueType::Number, Operand::Kind(FieldKind::Decimal, text)) => coerced(holds, &text),
+        (ValueType::Number, Operand::Text(text) | Operand::Kind(FieldKind::Decimal, text)) => {
+            parsed(&text, Value::is_number)
+        }
+        (ValueType::Bool, Operand::Text(text)) => parsed(&text, Value::is_boolean),
         (ValueType::Bool, _) => matches!(operand, Element::Bool(_)).then(|| operand.clone()),
         (_, Operand::Kind(..)) => None,
         (ValueType::Any | ValueType::Opaque, _)
@@ -73,16 +79,6 @@ pub(super) fn converted(holds: ValueType, operand: &Element, is_bound: bool) -> 
         | (ValueType::Number, Operand::Number(_)) => Some(normalized_element(operand.clone())),
         _ => None,
     }
-}
-
-/// Returns the form of a stored text that a model reads as another type, such as "7" as 7.
-pub(super) fn coerced(holds: ValueType, text: &str) -> Option<Element> {
-    let is_wanted = match holds {
-        ValueType::Number => Value::is_number,
-        ValueType::Bool => Value::is_boolean,
-        _ => return converted(holds, &text.into(), true),
-    };
-    serde_json::from_str(text).ok().filter(is_wanted).as_ref().map(element)
 }
 
 fn of_kind(kind: FieldKind, operand: Operand, is_bound: bool) -> Option<Element> {

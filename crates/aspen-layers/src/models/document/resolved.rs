@@ -9,7 +9,7 @@ use aspen_core::InvalidRequest;
 use serde_json::Value;
 
 use super::codec::Body;
-use super::field::{EXACT_PREFIX, FieldPath, ID_PATH, exact_element};
+use super::field::{EXACT_PREFIX, FieldPath, ID_PATH, element, exact_element};
 use super::model::ValueType;
 use super::place::{Arrays, KnownPlace, Place, Reached};
 use super::{DocumentError, operand};
@@ -319,8 +319,8 @@ impl ResolvedField {
         }
         let listed = self.tests.iter().flat_map(operands);
         let spells = |text: &Element, number: &Element| {
-            matches!((text, number), (Element::String(text), Element::Tuple(_))
-                if operand::coerced(ValueType::Number, text).as_ref() == Some(number))
+            matches!((text, number), (Element::String(_), Element::Tuple(_)))
+                && operand::converted(ValueType::Number, text, true).as_ref() == Some(number)
         };
         let unlisted = values.iter().filter(|value| !listed.clone().any(|it| it == *value));
         let mut pairs = unlisted.flat_map(|value| repeat(value).zip(listed.clone()));
@@ -373,7 +373,9 @@ impl ResolvedField {
         if fits || !self.is_modelled || !self.is_compared() {
             return Ok(form);
         }
-        value.as_str().and_then(|text| operand::coerced(self.holds, text)).ok_or_else(|| {
+        // Such a model reads "7" as 7.
+        let read = value.is_string().then(|| operand::converted(self.holds, &element(value), true));
+        read.flatten().ok_or_else(|| {
             InvalidRequest::new(format!(
                 "cannot compare `{path}`, which holds {}: document {id} has {:.60} there; rewrite that document",
                 self.holds,
