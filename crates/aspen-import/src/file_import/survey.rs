@@ -27,12 +27,7 @@ pub(super) fn survey(
     let (owned, mut warnings) =
         field_names(settings, input, dialect).map_err(ImportError::Invalid)?;
     let names: Vec<&str> = owned.iter().map(String::as_str).collect();
-    let id = match &settings.id_field {
-        Some(id) => {
-            Some(names[find_column(&names, "--id-column", id).map_err(ImportError::Invalid)?])
-        }
-        None => names.contains(&ID_COLUMN).then_some(ID_COLUMN),
-    };
+    let id = id_column(settings, &names).map_err(ImportError::Invalid)?;
     let nulls = NullMarkers::new(&settings.nulls, &names, &mut warnings);
     observer.warn(&warnings);
     let options = type_options(settings, &names, &nulls, dialect.layout, existing);
@@ -89,6 +84,13 @@ pub(super) fn survey(
         is_id_stored,
         skips_totals,
         keeps_totals: settings.keep_total_row,
+    })
+}
+
+fn id_column<'a>(settings: &ImportSettings, names: &[&'a str]) -> Result<Option<&'a str>, String> {
+    Ok(match &settings.id_field {
+        Some(id) => Some(names[find_column(names, "--id-column", id)?]),
+        None => names.contains(&ID_COLUMN).then_some(ID_COLUMN),
     })
 }
 
