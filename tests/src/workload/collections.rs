@@ -91,7 +91,7 @@ impl DroppedCollections {
         let id = DocumentId::new(documents.to_string())?;
         let (document, database) = (json!({"kind": 1, "drops": drops}), context.database());
         database.guessing().run(async |tx| collection.upsert(&tx, &id, &document).await).await?;
-        Ok(Progress { drops, documents: documents + 1, is_dropping: context.random.one_in(5) })
+        Ok(Progress { drops, documents: documents + 1, is_dropping: context.random.one_in(10) })
     }
 
     /// Returns `None` if a drop leaves it unclear which collection was opened.
@@ -152,7 +152,7 @@ impl Workload for DroppedCollections {
         let (mut own, mut handles) = (None, BTreeMap::new());
         while !context.stop.is_set() {
             context.think().await;
-            if context.random.one_in(2) {
+            if !context.random.one_in(3) {
                 let next = context.run_or_abandon(Box::pin(self.step(&context, &mut own))).await;
                 if let Some(Ok(progress)) = next {
                     self.0.lock().insert(context.client.0, progress);
