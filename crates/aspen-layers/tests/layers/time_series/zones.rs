@@ -67,5 +67,10 @@ fn gaps_are_filled() {
             assert_eq!(column(0), expected.map(|it| (it > 0).then_some(f64::from(it))), "{fill:?}");
             assert_eq!(column(1), [0, 1, 0, 0, 1, 0].map(|it| Some(f64::from(it))));
         }
+        // The meter rises from 3 to 9, however its gaps are filled.
+        let query = Query::new(Selector::metric("cpu"), 0, 90).windows(15).fill(Fill::Previous);
+        let found = metrics.query(&query.aggregates([Aggregate::Increase])).await.unwrap();
+        let total: f64 = found[0].windows.iter().filter_map(|window| window.values[0]).sum();
+        assert!((total - 6.0).abs() < 1e-9, "{total}");
     });
 }
