@@ -220,7 +220,7 @@ impl Aspen {
     /// Like [`Aspen::key`], for a key that is to be written or deleted.
     pub(crate) async fn key_to_write(&self, key: impl AsRef<[u8]>) -> Result<Key> {
         let key = self.key(key)?;
-        PlainWrites::check_keys(self.if_open()?.client(), std::slice::from_ref(&key)).await?;
+        PlainWrites::check_keys(self.if_open()?.client(), [&key]).await?;
         Ok(key)
     }
 

@@ -227,7 +227,7 @@ async def test_retention(db):
     assert [point.value for point in await done(metrics.points("cpu", old))] == [2]
     hours = "cpu", old, old + timedelta(hours=1)
     assert [point.value for point in await done(metrics.aggregate(*hours, window=3600))] == [1]
-    with pytest.raises(InvalidError, match="no roll-up of 300s"):
+    with pytest.raises(InvalidError, match="no roll-up of 5m"):
         await done(metrics.set_retention(86_400, rollups={300: None}))
     await done(metrics.set_retention(86_400, rollups={3600: timedelta(days=30)}))
     await done(metrics.expire())

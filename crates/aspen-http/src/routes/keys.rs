@@ -43,7 +43,7 @@ pub(super) async fn delete(call: &Call) -> Result<Reply> {
 /// Returns the key in the path, unless it is a layer's.
 pub(super) async fn key_to_write(call: &Call) -> Result<Key> {
     let key = call.params.key()?;
-    PlainWrites::check_keys(&*call.store().await?, std::slice::from_ref(&key)).await?;
+    PlainWrites::check_keys(&*call.store().await?, [&key]).await?;
     Ok(key)
 }
 

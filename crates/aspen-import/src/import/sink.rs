@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aspen_core::{ErrorKind, KeyValueStore};
+use aspen_layers::PlainWrites;
 use aspen_layers::document::{Collection, DocumentError, DocumentId};
 use aspen_txn::TransactionError;
 use serde_json::Value as Json;
@@ -30,8 +31,9 @@ impl Sink {
         }
         match self {
             Self::Keys(store) => {
-                let keys: Vec<_> = pairs.iter().map(|(key, _)| key.clone()).collect();
-                aspen_layers::PlainWrites::check_keys(&**store, &keys).await?;
+                let mut writes = PlainWrites::default();
+                pairs.iter().try_for_each(|(key, _)| writes.add(key))?;
+                writes.check(&**store).await?;
                 set_all(&**store, pairs).await.map_err(|error| ImportError::from(error).at(lines))
             }
             Self::Documents(collection) => write_documents(collection, documents, lines).await,

@@ -50,9 +50,12 @@ impl PlainWrites {
     ///
     /// # Errors
     /// As [`Self::add`] and [`Self::check`].
-    pub async fn check_keys(store: &dyn KeyValueStore, keys: &[Key]) -> Result<(), ReadError> {
+    pub async fn check_keys(
+        store: &dyn KeyValueStore,
+        keys: impl IntoIterator<Item = &Key>,
+    ) -> Result<(), ReadError> {
         let mut writes = Self::default();
-        keys.iter().try_for_each(|key| writes.add(key))?;
+        keys.into_iter().try_for_each(|key| writes.add(key))?;
         writes.check(store).await
     }
 }

@@ -33,7 +33,7 @@ pub(crate) async fn set(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let key = args.encoding.key(&args.key)?;
-    PlainWrites::check_keys(store, std::slice::from_ref(&key)).await?;
+    PlainWrites::check_keys(store, [&key]).await?;
     let value = match (&args.file, &args.value) {
         (Some(path), _) => value_from(path)?,
         (None, Some(value)) if value == "-" => value_from(Path::new("-"))?,
@@ -62,7 +62,7 @@ pub(crate) async fn expire(
         ));
     };
     let key = args.encoding.key(&args.key)?;
-    PlainWrites::check_keys(client, std::slice::from_ref(&key)).await?;
+    PlainWrites::check_keys(client, [&key]).await?;
     let expiry = args.ttl.map(Expiry::After).or(args.expires_at).unwrap_or(Expiry::Never);
     if !Database::new(Arc::new(client.clone())).expire(&key, expiry).await? {
         output.remark(format!("key not found: {}", text::excerpt(key.as_bytes(), 200)));
@@ -77,7 +77,7 @@ pub(crate) async fn incr(
     by: i64,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    PlainWrites::check_keys(store, std::slice::from_ref(&key)).await?;
+    PlainWrites::check_keys(store, [&key]).await?;
     let operation = AtomicOperation::Add(input::value(&by.to_le_bytes())?);
     let success = vec![Operation::Atomic { key: key.clone(), operation }, Operation::Get { key }];
     let outcome =
@@ -200,7 +200,7 @@ pub(crate) async fn cas(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let key = args.encoding.key(&args.key)?;
-    PlainWrites::check_keys(store, std::slice::from_ref(&key)).await?;
+    PlainWrites::check_keys(store, [&key]).await?;
     let expected = args.expect.as_ref().map(|text| input::value(text.as_bytes())).transpose()?;
     let value = input::value(args.new.as_bytes())?;
     let outcome = store.write(WriteCommand::CompareAndSwap { key, expected, value }).await?;

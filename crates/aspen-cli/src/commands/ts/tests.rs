@@ -146,7 +146,7 @@ async fn retention_is_shown_changed_and_enforced() {
     let kept = parsed(&store, "ts retention m --points 1d --rollup 1m=2d").await;
     assert_eq!(kept["retention_ns"], 86_400_000_000_000_i64);
     let (message, code) = failure(&store, "ts retention m --rollup 5m=3d").await;
-    assert!(message.contains("no roll-up of 300s"), "{message}");
+    assert!(message.contains("no roll-up of 5m"), "{message}");
     assert_eq!(code, 2);
     assert_eq!(failure(&store, "ts retention m --points 3d").await.1, 2);
     let deleted = parsed(&store, "ts retention m --run").await;

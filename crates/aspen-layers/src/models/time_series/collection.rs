@@ -1,10 +1,10 @@
 //! The handle of an open collection.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use aspen_core::InvalidRequest;
 use aspen_core::runtime::boxed;
+use jiff::SignedDuration;
 use parking_lot::Mutex;
 
 use super::head::SeriesHead;
@@ -54,8 +54,8 @@ impl TimeSeries {
             options.retention_ns = retention_ns;
             for rollup in &rollups {
                 let own = options.rollups.iter_mut().find(|it| it.width_ns == rollup.width_ns);
-                let width = Duration::from_nanos(rollup.width_ns.unsigned_abs());
-                let missing = || InvalidRequest::new(format!("there is no roll-up of {width:?}"));
+                let width = SignedDuration::from_nanos(rollup.width_ns);
+                let missing = || InvalidRequest::new(format!("there is no roll-up of {width:#}"));
                 *own.ok_or_else(missing)? = *rollup;
             }
             Ok(())

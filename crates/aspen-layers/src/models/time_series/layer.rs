@@ -198,16 +198,13 @@ impl TimeSeriesLayer {
         points: Option<i64>,
         rollups: &[Option<i64>],
     ) -> Result<TimeSeries, TimeSeriesError> {
-        let rollups = rollups.to_vec();
-        let change = move |options: &mut TimeSeriesOptions| {
-            if rollups.len() != options.rollups.len() {
-                return Err(InvalidRequest::new("expected one retention per roll-up"));
-            }
-            options.retention_ns = points;
-            options.rollups.iter_mut().zip(&rollups).for_each(|(it, kept)| it.retention_ns = *kept);
-            Ok(())
-        };
-        self.open(name).await?.change_options(&change).await
+        let collection = self.open(name).await?;
+        let mut changed = collection.options().rollups.clone();
+        if rollups.len() != changed.len() {
+            return Err(InvalidRequest::new("expected one retention per roll-up").into());
+        }
+        changed.iter_mut().zip(rollups).for_each(|(it, kept)| it.retention_ns = *kept);
+        collection.set_retention_with(points, changed).await
     }
 
     /// Removes a collection and all its series, in bounded batches. As soon as removal starts, the
