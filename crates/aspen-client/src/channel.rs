@@ -33,6 +33,15 @@ pub trait Channel: Send + Sync + 'static {
         None
     }
 
+    /// Has `witness` monitor `peer`, so that the polls of watches end soon after `peer` has died.
+    /// Returns when the witness has stopped doing so. By default, a channel needs no witness.
+    async fn monitor(&self, _peer: &PeerAddress, _witness: &PeerAddress) {
+        std::future::pending().await
+    }
+
+    /// Returns when `peer` may know of more than `known` members; by default, at once.
+    async fn await_more_members(&self, _peer: &PeerAddress, _known: usize) {}
+
     /// Closes the channel's connections; later calls fail.
     async fn close(&self) {}
 }
@@ -47,6 +56,14 @@ impl Channel for ClientNet {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
         ClientNet::call(self, peer, request, timeout).await
+    }
+
+    async fn monitor(&self, peer: &PeerAddress, witness: &PeerAddress) {
+        ClientNet::monitor(self, peer, witness).await;
+    }
+
+    async fn await_more_members(&self, peer: &PeerAddress, known: usize) {
+        ClientNet::await_more_members(self, peer, known).await;
     }
 
     async fn close(&self) {

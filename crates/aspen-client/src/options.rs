@@ -56,7 +56,7 @@ pub struct ClientOptions {
     /// the same size, and do not wait for reads.
     pub reads_in_flight_max: usize,
     /// The maximum age of the client's list of nodes and leaders, in milliseconds. Any failure
-    /// refreshes it immediately, and a list of one or two nodes is refreshed every 2 seconds. A
+    /// refreshes it immediately, and so does the growth of a cluster of one or two nodes. A
     /// shorter interval discovers new nodes sooner, at the cost of one small request per refresh.
     pub refresh_ms: u64,
     /// The network scope of the client's endpoint. If `None`, it is derived from the ticket: the

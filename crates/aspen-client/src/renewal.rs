@@ -83,6 +83,14 @@ impl Channel for RenewingChannel {
         self.check(&net, net.call(peer, request, timeout).await).await
     }
 
+    async fn monitor(&self, peer: &PeerAddress, witness: &PeerAddress) {
+        self.net().await.monitor(peer, witness).await;
+    }
+
+    async fn await_more_members(&self, peer: &PeerAddress, known: usize) {
+        self.net().await.await_more_members(peer, known).await;
+    }
+
     async fn close(&self) {
         self.net().await.close().await;
     }

@@ -7,6 +7,7 @@ pub(crate) mod deadline;
 pub(crate) mod dial;
 pub(crate) mod endpoint;
 pub(crate) mod frame;
+pub(crate) mod liveness;
 pub(crate) mod paths;
 pub(crate) mod receive_window;
 pub(crate) mod registry;

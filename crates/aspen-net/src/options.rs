@@ -22,12 +22,13 @@ pub struct InvalidNetOptions {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NetTimings {
-    /// How often an idle connection sends a packet, in milliseconds. Less costs CPU per
-    /// connection; more needs a longer `idle_timeout_ms`.
+    /// How often an idle connection between members sends a packet, in milliseconds. Less costs CPU
+    /// per connection; more needs a longer `idle_timeout_ms`.
     pub keep_alive_ms: u64,
     /// How long a connection may be silent before it counts as dead, in milliseconds. Less detects
     /// a dead peer sooner; more survives longer stalls of a process or a link. The accepting side's
-    /// value applies, up to the longest timeout of the dialling side.
+    /// value applies, up to the longest timeout of the dialling side. A client on which no request
+    /// waits allows 4.5 s more.
     pub idle_timeout_ms: u64,
     /// How long a call waits for a connection, in milliseconds. Less fails over sooner. The attempt
     /// continues for `handshake_timeout_ms`, so a later call reaches a distant peer.
@@ -89,6 +90,11 @@ impl NetTimings {
     /// Returns how long the dialling side waits for the handshake, and again for the hello.
     pub(crate) fn dial_timeout(&self) -> Duration {
         self.handshake_timeout().max(self.connect_timeout())
+    }
+
+    /// Returns the longest silence that the dialling side allows, whatever its peer asks for.
+    pub(crate) fn silence_max(&self) -> Duration {
+        Duration::from_millis(self.idle_timeout_ms).max(self.dial_timeout())
     }
 
     pub(crate) fn handshake_timeout(&self) -> Duration {

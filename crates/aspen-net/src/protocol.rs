@@ -7,7 +7,7 @@ use aspen_core::codec::bounded::bounded_by;
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::trace::TraceContext;
 use aspen_core::{
-    ClientRequest, ClientResponse, Lane, MESSAGE_BYTES_MAX, PeerRejection, PeerRequest,
+    ClientRequest, ClientResponse, EndpointKey, Lane, MESSAGE_BYTES_MAX, PeerRejection, PeerRequest,
 };
 use bytes::Bytes;
 use irpc::channel::{mpsc, oneshot};
@@ -137,6 +137,18 @@ pub(crate) enum ClientService {
     /// The same for encoded requests.
     #[rpc(tx = mpsc::Sender<Vec<Numbered<EncodedResponse>>>)]
     MixedEncoded(MixedEncodedCall),
+    /// Answered when the event happens. The stream ends without an answer if the node cannot tell.
+    #[rpc(tx = mpsc::Sender<()>)]
+    Await(MemberEvent),
+}
+
+/// What an idle client would otherwise have to ask about again and again.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum MemberEvent {
+    /// The node loses its connection to this member.
+    Lost(EndpointKey),
+    /// The cluster has more members than this.
+    MoreThan(usize),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -205,6 +217,17 @@ mod tests {
             .unwrap();
         bytes.write_length_prefixed(vec![Numbered { number: 7, content }]).unwrap();
         assert_eq!(bytes, [&[4, 3, 1, 3, 0][..], &[4, 4, 1, 1, 0], &[5, 1, 7, 0, 1, 9]].concat());
+    }
+
+    #[test]
+    fn member_events_are_pinned() {
+        use irpc::util::WriteVarintExt;
+
+        let mut bytes = Vec::new();
+        for event in [MemberEvent::MoreThan(2), MemberEvent::Lost(EndpointKey::new([7; 32]))] {
+            bytes.write_length_prefixed(ClientService::Await(event)).unwrap();
+        }
+        assert_eq!(bytes, [&[3, 5, 1, 2][..], &[34, 5, 0], &[7; 32]].concat());
     }
 
     #[test]

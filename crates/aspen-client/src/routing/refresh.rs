@@ -1,12 +1,15 @@
 //! Background refresh of the routing table.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{ClientRequest, ClientResponse, ControlRequest, ControlResponse, GroupId};
+use futures_util::FutureExt;
+use futures_util::future::{Either, Fuse, FusedFuture, select};
 use parking_lot::Mutex;
 
 use crate::routing::routes::Affinity;
@@ -41,12 +44,23 @@ struct GateState {
 
 /// Refreshes the table of a client that only waits, on a watch for instance, until it is dropped.
 async fn refresh_periodically(shared: Weak<Shared>) {
+    // While this runs, a small cluster is known not to have grown.
+    let mut growth = pin!(Fuse::terminated());
     loop {
-        runtime::sleep(REFRESH_WITH_FEW_PEERS).await;
+        let mut pause = pin!(runtime::sleep(REFRESH_WITH_FEW_PEERS));
+        if let Either::Left(_) = select(&mut growth, &mut pause).await {
+            pause.await;
+        }
         let Some(shared) = shared.upgrade().filter(|shared| !shared.is_closed()) else { return };
-        match shared.routes.peer_count() < PEERS_ENOUGH || shared.clock.has_jumped() {
+        let known = shared.routes.peer_count();
+        let may_have_grown = known < PEERS_ENOUGH && growth.is_terminated();
+        match may_have_grown || shared.clock.has_jumped() {
             true => shared.refresh_when(REFRESH_WITH_FEW_PEERS / 2),
             false => shared.refresh_if_old(),
+        }
+        if may_have_grown && let Some(peer) = shared.routes.any_peer(&BTreeSet::new()) {
+            let channel = Arc::clone(&shared.channel);
+            growth.set(async move { channel.await_more_members(&peer, known).await }.fuse());
         }
     }
 }

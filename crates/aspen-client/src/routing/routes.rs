@@ -115,6 +115,11 @@ impl Routes {
         found.or_else(|| table.next_in_turn(tried, |_| true))
     }
 
+    /// Returns any peer that is not in `except`, without using up a turn.
+    pub(crate) fn any_peer(&self, except: &BTreeSet<EndpointKey>) -> Option<Arc<PeerAddress>> {
+        self.table.lock().next_in_turn(except, |_| true)
+    }
+
     /// Returns the presumed leader, unless it is slow or suspect.
     pub(crate) fn healthy_leader(&self, group: GroupId) -> Option<Arc<PeerAddress>> {
         let table = self.table.lock();

@@ -4,16 +4,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aspen_core::{WatchError, runtime};
+use aspen_net::PeerAddress;
 
 use super::session;
 use crate::ShardClient;
 use crate::error::closed_reason;
 use crate::retry::backoff::backoff;
 use crate::routing::routes::Affinity;
+use crate::shared::Shared;
 
 /// How long the task stays when no watch is left. Longer spares opening another session for a
 /// client that watches again and again; shorter frees the old one.
 const LINGER: Duration = Duration::from_secs(5);
+
+/// The pause after no node could monitor that of a session.
+const WITNESS_PAUSE: Duration = Duration::from_secs(4);
 
 /// Starts the task unless it runs.
 pub(super) fn ensure_running(shard: &ShardClient) {
@@ -51,7 +56,11 @@ async fn run(shard: ShardClient) {
             continue;
         };
         tried.insert(peer.endpoint);
-        let ended = session::run(&shard, &peer).await;
+        let ended = tokio::select! {
+            biased;
+            ended = session::run(&shard, &peer) => ended,
+            never = monitor(shared, &peer) => never,
+        };
         if ended.served {
             refused = None;
             tried.clear();
@@ -60,6 +69,20 @@ async fn run(shard: ShardClient) {
         refused = ended.refused.or(refused);
         if let Some(error) = ended.fatal {
             group.hub.end_all(&error);
+        }
+    }
+}
+
+/// Keeps another node watching over the session's node, because an idle poll sends no probes.
+async fn monitor(shared: &Shared, peer: &PeerAddress) -> ! {
+    let mut tried = BTreeSet::from([peer.endpoint]);
+    loop {
+        if let Some(witness) = shared.routes.any_peer(&tried) {
+            tried.insert(witness.endpoint);
+            shared.channel.monitor(peer, &witness).await;
+        } else {
+            tried = BTreeSet::from([peer.endpoint]);
+            runtime::sleep(WITNESS_PAUSE).await;
         }
     }
 }

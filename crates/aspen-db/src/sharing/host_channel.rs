@@ -104,6 +104,11 @@ impl Channel for HostChannel {
         self.local().as_ref()?.read_now(group, request)
     }
 
+    /// A shared directory is a cluster of one.
+    async fn await_more_members(&self, _peer: &PeerAddress, _known: usize) {
+        std::future::pending().await
+    }
+
     async fn close(&self) {
         if let Ok(link) = self.remote.send_replace(Err(aspen_client::closed_reason())) {
             link.channel.close().await;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::access::TicketHandler;
 use aspen_core::request::RequestError;
@@ -106,12 +107,18 @@ impl From<RequestError> for Refusal {
     }
 }
 
-/// Sends the hello on a new connection and waits until it is accepted.
-pub(crate) async fn say_hello(connection: &Connection, hello: &Hello) -> io::Result<()> {
+/// Sends the hello on a new connection and waits until it is accepted. Returns the silence after
+/// which the node counts as dead, if it has accepted the connection as a quiet one.
+pub(crate) async fn say_hello(
+    connection: &Connection,
+    hello: &Hello,
+) -> io::Result<Option<Duration>> {
     let (mut send, mut recv) = connection.open_bi().await.map_err(io::Error::from)?;
     write_frame(&mut send, hello).await?;
     send.finish().map_err(io::Error::other)?;
-    read_frame::<Welcome>(&mut recv, UNAUTHENTICATED_FRAME_BYTES_MAX).await.map(|_| ())
+    read_frame::<Welcome>(&mut recv, UNAUTHENTICATED_FRAME_BYTES_MAX).await?;
+    let idle_timeout_ms = read_frame(&mut recv, UNAUTHENTICATED_FRAME_BYTES_MAX).await;
+    Ok(idle_timeout_ms.ok().map(Duration::from_millis))
 }
 
 /// Waits for the caller's hello and checks it; on success the welcome has been sent.
@@ -121,6 +128,7 @@ pub(crate) async fn receive_hello(
     cookies: &Keyring,
     requests: &Arc<dyn RequestHandler>,
     quotas: &TicketQuotas,
+    quiet_timeout_ms: Option<u64>,
 ) -> Result<Admitted, Refusal> {
     let malformed = |error: io::Error| Refusal {
         code: CloseCode::Malformed,
@@ -140,6 +148,9 @@ pub(crate) async fn receive_hello(
         admitted.named = Some(handler);
     }
     write_frame(&mut send, &Welcome).await.map_err(malformed)?;
+    if let Some(timeout_ms) = quiet_timeout_ms {
+        write_frame(&mut send, &timeout_ms).await.map_err(malformed)?;
+    }
     Ok(admitted)
 }
 

@@ -5,6 +5,7 @@
 //! the cost of a stream. While those senders wait for their answers, further batches are sent at
 //! short intervals, so that no request waits for another's round trip.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,10 +16,10 @@ use aspen_core::{
     ClientRequest, ClientResponse, Command, Consistency, ControlRequest, LeaseRequest,
     MESSAGE_BYTES_MAX, SCAN_RESULTS_MAX, ScanRequest,
 };
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
 
 use crate::client::encoded_size::request_bytes;
-use crate::client::exchange::{exchange, not_sent, too_few_responses};
+use crate::client::exchange::{exchange, not_sent, too_few_responses, while_alive};
 use crate::client::lane::{BatchLane, EAGER_BATCHES};
 use crate::connection::deadline::{CallTimeout, within};
 use crate::connection::send_queue::SendQueue;
@@ -118,6 +119,8 @@ pub(crate) struct Batcher {
     lanes: [Arc<BatchLane>; LANES],
     unbatched: Semaphore,
     send_queue: Arc<SendQueue>,
+    /// Held by the one caller that asks a witness about this node.
+    pub(crate) monitoring: Mutex<()>,
 }
 
 impl Batcher {
@@ -130,7 +133,7 @@ impl Batcher {
             BatchLane::new(Arc::clone(&slot), Arc::clone(&send_queue), eager_batches)
         });
         let unbatched = Semaphore::new(UNBATCHED_CALLS_MAX);
-        Arc::new(Self { slot, lanes, unbatched, send_queue })
+        Arc::new(Self { slot, lanes, unbatched, send_queue, monitoring: Mutex::default() })
     }
 
     /// The connection that the calls use.
@@ -174,11 +177,21 @@ impl Batcher {
         let room = within(timeout.deadline, self.unbatched.acquire()).await;
         let Some(Ok(_permit)) = room else { return Err(not_sent()) };
         let connection = self.slot.connection_by(timeout.deadline).await?;
+        // A poll without new watches waits even while all is well, so it relies on a witness.
+        let is_poll = matches!(&request, ClientRequest::Watch { poll, .. } if poll.add.is_empty());
         let mut response = None;
         let (batch, progress) =
             ((vec![request], bytes), timeout.progress.clone().unwrap_or_default());
         let deliver = |_, only| response = Some(only);
-        let exchanged = exchange(&connection, &self.send_queue, batch, trace, &progress, deliver);
+        let exchanged = async {
+            let exchanged =
+                pin!(exchange(&connection, &self.send_queue, batch, trace, &progress, deliver));
+            if is_poll {
+                exchanged.await
+            } else {
+                while_alive(&self.slot, &connection, exchanged).await
+            }
+        };
         timeout.limit(exchanged).await.unwrap_or(Err(CallError::Timeout))?;
         response.ok_or_else(too_few_responses)
     }

@@ -1,6 +1,7 @@
 //! The exchange of one batch of requests and its responses, on one stream.
 
 use std::io;
+use std::pin::Pin;
 
 use aspen_core::runtime::progress::Progress;
 use aspen_core::runtime::trace::TraceContext;
@@ -10,7 +11,9 @@ use irpc::RpcMessage;
 
 use crate::CallError;
 use crate::connection::dial::DialError;
+use crate::connection::liveness::close_when_silent;
 use crate::connection::send_queue::{SMALL_BYTES_MAX, SendQueue};
+use crate::connection::slot::ConnectionSlot;
 use crate::connection::transfer::{self, Responses, SendError};
 use crate::protocol::{
     BatchCall, ClientService, EncodedCall, MixedCall, MixedEncodedCall, Numbered, TracedCall,
@@ -51,6 +54,22 @@ fn message(
         return ClientService::Traced(TracedCall(trace, Box::new(request)));
     }
     ClientService::Batch(BatchCall(requests))
+}
+
+/// Runs an exchange, and fails it if the node is silent for longer than the slot allows.
+pub(crate) async fn while_alive(
+    slot: &ConnectionSlot,
+    connection: &Connection,
+    exchange: Pin<&mut impl Future<Output = Result<(), CallError>>>,
+) -> Result<(), CallError> {
+    let Some(silence_max) = slot.silence_max() else { return exchange.await };
+    tokio::select! {
+        biased;
+        result = exchange => result,
+        () = close_when_silent(connection, silence_max) => {
+            Err(CallError::Lost("connection lost: the node has stopped answering".to_owned()))
+        }
+    }
 }
 
 /// Sends a batch of about `bytes` bytes, and passes each response with its position to `deliver`.

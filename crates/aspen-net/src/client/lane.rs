@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::CallError;
 use crate::client::batch::{BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, BATCHES_IN_FLIGHT_MAX};
-use crate::client::exchange::{exchange, target, too_few_responses};
+use crate::client::exchange::{exchange, target, too_few_responses, while_alive};
 use crate::client::group_queues::GroupQueues;
 use crate::connection::deadline::{CallTimeout, within};
 use crate::connection::send_queue::SendQueue;
@@ -292,8 +292,15 @@ impl BatchLane {
                         self.answer(waiter, Ok(response));
                     }
                 };
-                let answered =
-                    exchange(&connection, &self.send_queue, requests, None, &progress, deliver);
+                let answered = pin!(exchange(
+                    &connection,
+                    &self.send_queue,
+                    requests,
+                    None,
+                    &progress,
+                    deliver
+                ));
+                let answered = while_alive(&self.slot, &connection, answered);
                 self.while_awaited(pin!(answered), &waiters, &progress, deadline).await.err()
             }
         };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::boxed;
+use aspen_core::runtime::progress::Progress;
 use aspen_core::{ClientRequest, ClientResponse, EndpointKey, runtime};
 use iroh::Endpoint;
 use parking_lot::Mutex;
@@ -14,13 +15,15 @@ use crate::client::batch::Batcher;
 use crate::connection::close::CloseCode;
 use crate::connection::deadline::deadline_after;
 use crate::connection::dial::{DialError, Dialer, relay_of};
-use crate::connection::endpoint;
+use crate::connection::endpoint::{self, Side};
+use crate::connection::liveness::check_suspect;
 use crate::connection::paths::{AdvertisedFirst, PeerPath};
 use crate::connection::registry::Connections;
 use crate::connection::relay_certificate::RelayCertificate;
 use crate::connection::resolver::Resolver;
 use crate::connection::slot::ConnectionSlot;
-use crate::protocol::Protocol;
+use crate::connection::transfer;
+use crate::protocol::{ClientService, MemberEvent, Protocol};
 use crate::{BindError, CallError, ClientNetOptions, NetMetrics, PeerAddress, SecretKey, Ticket};
 
 /// How many nodes a process calls at a time; nodes without calls and connections make room.
@@ -63,7 +66,7 @@ impl ClientNet {
             overrides_relays: relay.is_some()
                 && ticket.peers.iter().all(|peer| relay_of(peer) != relay),
             relay,
-            config: endpoint::dialling_config(&options.timings)?,
+            config: endpoint::transport_config(&options.timings, Side::DialsQuiet)?,
             timings: options.timings,
             connections: Arc::clone(&connections),
             members: Arc::default(),
@@ -120,6 +123,30 @@ impl ClientNet {
             }
             runtime::sleep(PROBE_INTERVAL).await;
         }
+    }
+
+    /// Waits until `witness` loses its connection to `peer`. Then ends the calls to `peer`, unless
+    /// it still answers this client. Returns early if the witness cannot tell.
+    pub async fn monitor(&self, peer: &PeerAddress, witness: &PeerAddress) {
+        let Ok(batcher) = self.batchers.batcher(peer) else { return };
+        let _only = batcher.monitoring.lock().await;
+        if self.wait_for(witness, MemberEvent::Lost(peer.endpoint)).await.is_some()
+            && let Some(connection) = batcher.slot().open_connection()
+        {
+            check_suspect(&connection).await;
+        }
+    }
+
+    /// Waits until `peer` knows of more than `known` members. Returns early if it cannot tell.
+    pub async fn await_more_members(&self, peer: &PeerAddress, known: usize) {
+        self.wait_for(peer, MemberEvent::MoreThan(known)).await;
+    }
+
+    async fn wait_for(&self, peer: &PeerAddress, event: MemberEvent) -> Option<()> {
+        let connection = self.batchers.batcher(peer).ok()?.slot().connection().await.ok()?;
+        let message = transfer::encode(ClientService::Await(event), 0).ok()?;
+        let progress = Progress::default();
+        transfer::send(&connection, message, None, &progress).await.ok()?.next().await.ok()
     }
 
     /// The endpoint's counters and open connections.

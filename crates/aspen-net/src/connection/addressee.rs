@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use iroh::EndpointId;
 use iroh::endpoint::Incoming;
 use rustls::crypto::CryptoProvider;
@@ -31,10 +32,10 @@ pub(crate) fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider { kx_groups, ..ring::default_provider() })
 }
 
-/// Returns whether `node` should answer a connection's first packet.
-pub(crate) fn is_for(incoming: &Incoming, node: EndpointId) -> bool {
+/// Returns the protocols that a connection's first packet offers, if `node` should answer it.
+pub(crate) fn offered_to(incoming: &Incoming, node: EndpointId) -> Option<Vec<Bytes>> {
     // A loss probe may lack the TLS hello. Acknowledging it would capture the connection too.
-    let Some(offered) = incoming.decrypt().and_then(|packet| packet.alpns()) else { return false };
-    let named = offered.map_while(Result::ok).find(|protocol| protocol.starts_with(PREFIX));
-    named.is_none_or(|named| named == alpn(node))
+    let offered: Vec<Bytes> = incoming.decrypt()?.alpns()?.map_while(Result::ok).collect();
+    let named = offered.iter().find(|protocol| protocol.starts_with(PREFIX));
+    named.is_none_or(|named| *named == alpn(node)).then_some(offered)
 }

@@ -21,6 +21,7 @@ use crate::connection::addressee;
 use crate::connection::close::{CloseCode, close_cause};
 use crate::connection::deadline::{deadline_after, within};
 use crate::connection::endpoint::parse_relay_url;
+use crate::connection::liveness::QUIET_ALPN;
 use crate::connection::paths::AdvertisedFirst;
 use crate::connection::registry::Connections;
 use crate::connection::relay_certificate::RelayCertificate;
@@ -101,21 +102,22 @@ impl From<DialError> for CallError {
 }
 
 impl Dialer {
-    /// Connects and authenticates. `peer` returns its current addresses, or `None` to give up.
+    /// Connects and authenticates. `peer` returns its current addresses, or `None` to give up. Also
+    /// returns the silence after which the peer counts as dead, if the connection is quiet.
     pub(crate) async fn dial(
         &self,
         peer: impl Fn() -> Option<PeerAddress>,
         protocol: Protocol,
-    ) -> Result<Connection, DialError> {
+    ) -> Result<(Connection, Option<Duration>), DialError> {
         let timeout = self.timings.dial_timeout();
         let connection = self.connect(peer, protocol, timeout).await?;
         let hello = self.hello(&connection)?;
-        runtime::timeout(timeout, say_hello(&connection, &hello))
+        let silence_max = runtime::timeout(timeout, say_hello(&connection, &hello))
             .await
             .map_err(|_| DialError::unreachable("connected, but authentication timed out"))?
             .map_err(|error| DialError::from_closed(&connection, &error.to_string()))?;
         self.connections.track(&connection, protocol);
-        Ok(connection)
+        Ok((connection, silence_max.map(|asked| asked.min(self.timings.silence_max()))))
     }
 
     /// Connects without a hello. A new attempt starts after each connect timeout, to find a peer
@@ -241,9 +243,12 @@ impl Dialer {
         address: EndpointAddr,
         protocol: Protocol,
     ) -> Result<Connection, ConnectError> {
+        let mut extra = vec![addressee::alpn(address.id)];
+        let is_client = matches!(self.identity, Identity::Client { .. });
+        extra.extend(is_client.then(|| QUIET_ALPN.to_vec()));
         let options = ConnectOptions::new()
             .with_transport_config(self.config.clone())
-            .with_additional_alpns(vec![addressee::alpn(address.id)]);
+            .with_additional_alpns(extra);
         let connecting = endpoint.connect_with_opts(address, protocol.alpn(), options).await?;
         Ok(connecting.await?)
     }

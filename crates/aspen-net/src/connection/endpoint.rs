@@ -7,7 +7,8 @@ use std::time::Duration;
 use aspen_core::runtime::boxed;
 use aspen_core::{EndpointKey, runtime};
 use iroh::endpoint::{
-    BindOpts, Builder, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets,
+    BindOpts, Builder, IdleTimeout, PortmapperConfig, QuicTransportConfig, ServerConfig, VarInt,
+    presets,
 };
 use iroh::tls::CaTlsConfig;
 use iroh::{Endpoint, EndpointId, RelayMode, RelayUrl, Watcher};
@@ -15,6 +16,7 @@ use tokio::sync::watch;
 
 use crate::connection::addressee;
 use crate::connection::congestion::CooperativeCubicFactory;
+use crate::connection::liveness::QUIET_KEEP_ALIVE;
 use crate::connection::paths::AdvertisedFirst;
 use crate::connection::receive_window::{
     UNAUTHENTICATED_STREAMS_MAX, UNAUTHENTICATED_WINDOW_BYTES,
@@ -23,6 +25,7 @@ use crate::connection::relay_certificate::RelayCertificate;
 use crate::connection::relay_dns;
 use crate::connection::standby::Standby;
 use crate::options::{bind_address, invalid};
+use crate::protocol::Protocol;
 use crate::{
     BindError, InvalidNetOptions, NetTimings, PeerAddress, RELAY_URL_BYTES_MAX, Reach, SecretKey,
     relay_address,
@@ -42,6 +45,9 @@ const INITIAL_RTT: Duration = Duration::from_millis(4);
 /// How many bytes a connection buffers until they are acknowledged. A backup's pages would fill the
 /// library's 10 MB, and block the responses to lease keep-alives.
 const SEND_WINDOW_BYTES: u64 = 64 * 1024 * 1024;
+
+/// Datagrams are only probes, which nothing reads.
+const PROBE_BUFFER_BYTES: usize = 256;
 
 /// How often binding an endpoint is tried, and the pause between tries.
 const BIND_TRIES: u32 = 20;
@@ -260,18 +266,23 @@ pub(crate) fn endpoint_key(id: EndpointId) -> EndpointKey {
     EndpointKey::new(*id.as_bytes())
 }
 
-/// The configuration of a connection that this process opens.
-pub(crate) fn dialling_config(
+/// The configuration with which a node accepts quiet connections.
+pub(crate) fn quiet_config(
+    endpoint: &Endpoint,
     timings: &NetTimings,
-) -> Result<QuicTransportConfig, InvalidNetOptions> {
-    transport_config(timings, Side::Dials)
+) -> Result<Arc<ServerConfig>, InvalidNetOptions> {
+    let builder = endpoint.create_server_config_builder(vec![Protocol::Client.alpn().to_vec()]);
+    let transport = transport_config(timings, Side::AcceptsQuiet)?;
+    Ok(Arc::new(builder.set_transport_config(transport).build()))
 }
 
-/// The side of a connection.
+/// The side of a connection. Those of clients are [quiet](super::liveness).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Side {
+pub(crate) enum Side {
     Dials,
     Accepts,
+    DialsQuiet,
+    AcceptsQuiet,
 }
 
 impl Side {
@@ -280,8 +291,10 @@ impl Side {
     fn idle_timeout(self, timings: &NetTimings) -> Duration {
         let timeout = Duration::from_millis(timings.idle_timeout_ms);
         match self {
-            Self::Dials => timeout.max(timings.dial_timeout()),
+            Self::Dials => timings.silence_max(),
             Self::Accepts => timeout,
+            Self::DialsQuiet => QUIET_KEEP_ALIVE + timings.silence_max(),
+            Self::AcceptsQuiet => QUIET_KEEP_ALIVE + timeout,
         }
     }
 
@@ -293,6 +306,8 @@ impl Side {
         match self {
             Self::Dials => interval,
             Self::Accepts => interval * 3 / 2,
+            Self::DialsQuiet => QUIET_KEEP_ALIVE,
+            Self::AcceptsQuiet => QUIET_KEEP_ALIVE + interval * 3 / 2,
         }
     }
 }
@@ -305,7 +320,7 @@ impl Side {
 /// that frame without checking that the packet has room for it. Occasionally it has none when a
 /// connection begins; the panic poisons the endpoint's lock, on which a destructor panics, and the
 /// process aborts.
-fn transport_config(
+pub(crate) fn transport_config(
     timings: &NetTimings,
     side: Side,
 ) -> Result<QuicTransportConfig, InvalidNetOptions> {
@@ -317,11 +332,14 @@ fn transport_config(
         .initial_rtt(INITIAL_RTT)
         .send_window(SEND_WINDOW_BYTES)
         .congestion_controller_factory(Arc::new(CooperativeCubicFactory::default()))
+        .datagram_receive_buffer_size(Some(PROBE_BUFFER_BYTES))
         .max_concurrent_uni_streams(VarInt::from_u32(0));
     let config = match side {
-        Side::Dials => config.max_concurrent_bidi_streams(VarInt::from_u32(STREAMS_MAX)),
+        Side::Dials | Side::DialsQuiet => {
+            config.max_concurrent_bidi_streams(VarInt::from_u32(STREAMS_MAX))
+        }
         // Until the caller has authenticated.
-        Side::Accepts => config
+        Side::Accepts | Side::AcceptsQuiet => config
             .max_concurrent_bidi_streams(VarInt::from_u32(UNAUTHENTICATED_STREAMS_MAX))
             .receive_window(VarInt::from_u32(UNAUTHENTICATED_WINDOW_BYTES)),
     };

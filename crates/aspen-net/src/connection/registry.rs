@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use aspen_core::{EndpointKey, runtime};
 use iroh::endpoint::Connection;
@@ -102,7 +103,7 @@ impl Connections {
     pub(crate) fn rtt_us(&self, peer: EndpointKey) -> Option<u64> {
         let table = self.table.lock();
         let open = table.open.values().filter(|open| open.connects_to(peer));
-        open.filter_map(|open| rtt_us(&open.connection)).min()
+        u64::try_from(open.filter_map(|open| rtt(&open.connection)).min()?.as_micros()).ok()
     }
 
     /// Whether a connection with the peer goes through a relay.
@@ -159,8 +160,7 @@ fn add(sum: Traffic, connection: &Connection) -> Traffic {
     }
 }
 
-fn rtt_us(connection: &Connection) -> Option<u64> {
-    let paths = connection.paths();
-    let rtt = paths.iter().find(|path| path.is_selected()).map(|path| path.rtt())?;
-    u64::try_from(rtt.as_micros()).ok()
+/// The round trip of the path in use.
+pub(crate) fn rtt(connection: &Connection) -> Option<Duration> {
+    connection.paths().iter().find(|path| path.is_selected()).map(|path| path.rtt())
 }

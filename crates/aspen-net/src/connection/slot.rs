@@ -1,6 +1,7 @@
 //! Reconnecting connections: one slot per peer and protocol.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::runtime::{self, Backoff, Instant};
 use futures_util::FutureExt;
@@ -33,6 +34,8 @@ struct SlotState {
     /// Set once an attempt has failed since the last success.
     backoff: Option<Backoff>,
     was_up: bool,
+    /// Set if the last connection was quiet.
+    silence_max: Option<Duration>,
 }
 
 enum Phase {
@@ -53,7 +56,8 @@ enum Phase {
 impl ConnectionSlot {
     /// A slot that connects when first asked.
     pub(crate) fn new(dialer: Arc<Dialer>, peer: PeerAddress, protocol: Protocol) -> Arc<Self> {
-        let state = SlotState { peer, phase: Phase::Idle, backoff: None, was_up: false };
+        let state =
+            SlotState { peer, phase: Phase::Idle, backoff: None, was_up: false, silence_max: None };
         Arc::new(Self { dialer, protocol, state: Mutex::new(state) })
     }
 
@@ -75,6 +79,21 @@ impl ConnectionSlot {
             let silent = |peer| self.dialer.silent(&peer, "before the deadline");
             Err(self.peer().map_or_else(DialError::closed, silent))
         })
+    }
+
+    /// Returns the silence after which the peer counts as dead, if callers have to probe it.
+    pub(crate) fn silence_max(&self) -> Option<Duration> {
+        self.state.lock().silence_max
+    }
+
+    /// Returns the connection, if it is open.
+    pub(crate) fn open_connection(&self) -> Option<Connection> {
+        match &self.state.lock().phase {
+            Phase::Up(connection) if connection.close_reason().is_none() => {
+                Some(connection.clone())
+            }
+            _ => None,
+        }
     }
 
     /// Returns the peer's addresses, unless the slot is closed.
@@ -114,10 +133,7 @@ impl ConnectionSlot {
 
     /// Whether the connection is open.
     pub(crate) fn is_up(&self) -> bool {
-        match &self.state.lock().phase {
-            Phase::Up(connection) => connection.close_reason().is_none(),
-            _ => false,
-        }
+        self.open_connection().is_some()
     }
 
     /// Closes the connection and opens no other.
@@ -158,7 +174,10 @@ impl ConnectionSlot {
         let slot = Arc::clone(self);
         let task = runtime::spawn(async move {
             let dialled = slot.dialer.dial(|| slot.peer(), slot.protocol).await;
-            slot.finish_dial(dialled)
+            slot.finish_dial(dialled.map(|(connection, silence_max)| {
+                slot.state.lock().silence_max = silence_max;
+                connection
+            }))
         });
         let result = async move {
             let stopped = |_| DialError::Unreachable("the process is stopping".to_owned());

@@ -23,6 +23,7 @@ use crate::client::encoded_size::response_bytes;
 use crate::connection::close::{CloseCode, close};
 use crate::connection::registry::Connections;
 use crate::node::mixed_batch::{by_group, next_responses};
+use crate::node::peer_transport::PeerTransport;
 use crate::node::rate_limit::TicketBudget;
 use crate::propagation;
 use crate::protocol::{ClientMessage, EncodedCall, Numbered, TracedCall};
@@ -42,6 +43,7 @@ pub(super) struct ClientConnection {
     pub(super) caller: Caller,
     pub(super) connection: Connection,
     pub(super) connections: Arc<Connections>,
+    pub(super) transport: Arc<PeerTransport>,
     pub(super) handler: Arc<dyn RequestHandler>,
     pub(super) budget: Option<TicketBudget>,
     pub(super) memory: Option<Arc<MemoryAccount>>,
@@ -79,6 +81,13 @@ impl ClientConnection {
             ClientMessage::MixedEncoded(WithChannels { inner, tx, .. }) => {
                 Box::pin(self.answer_mixed(wrap(inner.0), tx, ClientResponse::into_encoded)).await;
             }
+            ClientMessage::Await(WithChannels { inner, tx, .. }) => tokio::select! {
+                biased;
+                has_happened = Box::pin(self.transport.wait_for(inner)) => if has_happened {
+                    let _ = tx.send(()).await;
+                },
+                () = tx.closed() => {}
+            },
         }
     }
 

@@ -67,6 +67,7 @@ pub struct NodeNet {
     pub(crate) dialer: Arc<Dialer>,
     transport: Arc<PeerTransport>,
     batchers: Batchers,
+    quiet_config: Arc<iroh::endpoint::ServerConfig>,
     rate_limiter: Arc<RateLimiter>,
     memory: std::sync::OnceLock<Arc<MemoryAccount>>,
     nodes: Mutex<BTreeMap<NodeId, EndpointKey>>,
@@ -106,7 +107,7 @@ impl NodeNet {
             paths,
             relay: endpoint::relay_url(&options.reach)?,
             overrides_relays: false,
-            config: endpoint::dialling_config(&options.timings)?,
+            config: endpoint::transport_config(&options.timings, endpoint::Side::Dials)?,
             timings: options.timings.clone(),
             connections: Arc::clone(&connections),
             members: Arc::clone(&members),
@@ -117,6 +118,7 @@ impl NodeNet {
         Ok(Arc::new(Self {
             transport: Arc::new(PeerTransport::new(options.node, Arc::clone(&dialer))),
             batchers: Batchers::new(Arc::clone(&dialer)),
+            quiet_config: endpoint::quiet_config(&endpoint, &options.timings)?,
             nodes: Mutex::default(),
             cookies: Arc::new(Keyring::new(options.cookie.clone())),
             rate_limiter: Arc::default(),
@@ -257,6 +259,7 @@ impl NodeNet {
         self.check_addresses();
         let server = Arc::new(Server {
             endpoint: self.endpoint.clone(),
+            quiet_config: Arc::clone(&self.quiet_config),
             members: Arc::clone(&self.members),
             connections: Arc::clone(&self.connections),
             transport: Arc::clone(&self.transport),

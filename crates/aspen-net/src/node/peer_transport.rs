@@ -8,12 +8,14 @@ use std::time::Duration;
 use aspen_core::runtime::Instant;
 use aspen_core::runtime::progress::Progress;
 use aspen_core::{
-    Lane, MESSAGE_BYTES_MAX, NodeId, NodeRecord, PeerRejection, PeerRequest, Transport,
-    TransportError, runtime,
+    EndpointKey, Lane, MESSAGE_BYTES_MAX, NodeId, NodeRecord, PeerRejection, PeerRequest,
+    Transport, TransportError, runtime,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
+use iroh::endpoint::{Connection, ConnectionError};
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::watch;
 
 use crate::PeerAddress;
 use crate::connection::close::CloseCode;
@@ -23,13 +25,14 @@ use crate::connection::paths::PeerPath;
 use crate::connection::slot::ConnectionSlot;
 use crate::node::call_stream::NotSent;
 use crate::node::peer_streams::PeerStreams;
-use crate::protocol::Protocol;
+use crate::protocol::{MemberEvent, Protocol};
 
 /// The connections to the other members.
 pub(crate) struct PeerTransport {
     node: NodeId,
     dialer: Arc<Dialer>,
     peers: RwLock<BTreeMap<NodeId, Peer>>,
+    member_count: watch::Sender<usize>,
 }
 
 /// A call waits for at least this many round trips, up to a limit. Otherwise a leader would take
@@ -98,7 +101,7 @@ impl Peer {
 impl PeerTransport {
     /// A transport without peers.
     pub(crate) fn new(node: NodeId, dialer: Arc<Dialer>) -> Self {
-        Self { node, dialer, peers: RwLock::default() }
+        Self { node, dialer, peers: RwLock::default(), member_count: watch::Sender::new(0) }
     }
 
     /// Replaces the peers; connections to those that remain stay open.
@@ -119,6 +122,25 @@ impl PeerTransport {
             peers.insert(record.id, peer);
         }
         before.values().for_each(|peer| peer.close(CloseCode::Done, "no longer a member"));
+        self.member_count.send_replace(records.len());
+    }
+
+    /// Returns true once the event has happened, and false if this node cannot tell.
+    pub(crate) async fn wait_for(&self, event: MemberEvent) -> bool {
+        match event {
+            MemberEvent::MoreThan(known) => {
+                self.member_count.subscribe().wait_for(|count| *count > known).await.is_ok()
+            }
+            MemberEvent::Lost(member) => {
+                let Some(connection) = self.connection_to(member) else { return false };
+                connection.closed().await != ConnectionError::LocallyClosed
+            }
+        }
+    }
+
+    fn connection_to(&self, member: EndpointKey) -> Option<Connection> {
+        let node = self.dialer.members.node_of(member)?;
+        self.peers.read().get(&node)?.consensus.open_connection()
     }
 
     /// Begins to connect to every peer whose consensus connection is down.

@@ -6,7 +6,7 @@ use aspen_core::runtime::memory::Budget;
 use aspen_core::runtime::trace::LogLimit;
 use aspen_core::{Caller, NodeId, PeerHandler, RequestHandler, runtime};
 use iroh::Endpoint;
-use iroh::endpoint::{Connection, Incoming};
+use iroh::endpoint::{Connection, Incoming, ServerConfig};
 use irpc::WithChannels;
 use tokio::sync::{Semaphore, watch};
 
@@ -17,6 +17,7 @@ use crate::access::members::Members;
 use crate::connection::addressee;
 use crate::connection::close::{CloseCode, close};
 use crate::connection::endpoint::endpoint_key;
+use crate::connection::liveness::QUIET_ALPN;
 use crate::connection::receive_window;
 use crate::connection::registry::Connections;
 use crate::connection::standby::Standby;
@@ -39,6 +40,7 @@ const JOINS_MAX: usize = 16;
 /// The state that all inbound connections share.
 pub(crate) struct Server {
     pub(crate) endpoint: Endpoint,
+    pub(crate) quiet_config: Arc<ServerConfig>,
     pub(crate) members: Arc<Members>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) transport: Arc<PeerTransport>,
@@ -104,10 +106,11 @@ impl Server {
                 incoming = standby.accept() => Some(incoming),
             };
             let Some(incoming) = incoming else { return };
-            if !addressee::is_for(&incoming, self.endpoint.id()) {
+            let Some(offered) = addressee::offered_to(&incoming, self.endpoint.id()) else {
                 incoming.ignore();
                 continue;
-            }
+            };
+            let is_quiet = offered.iter().any(|protocol| protocol == QUIET_ALPN);
             let Ok(permit) = Arc::clone(&self.limits.handshakes).try_acquire_owned() else {
                 self.connections.count_rejected();
                 incoming.refuse();
@@ -115,17 +118,20 @@ impl Server {
             };
             let server = Arc::clone(&self);
             runtime::spawn(async move {
-                let connection = server.handshake(incoming).await;
+                let connection = server.handshake(incoming, is_quiet).await;
                 drop(permit);
                 if let Some(connection) = connection {
-                    server.serve(connection).await;
+                    server.serve(connection, is_quiet).await;
                 }
             });
         }
     }
 
-    async fn handshake(&self, incoming: Incoming) -> Option<Connection> {
-        let accepting = incoming.accept().ok()?;
+    async fn handshake(&self, incoming: Incoming, is_quiet: bool) -> Option<Connection> {
+        let accepting = match is_quiet {
+            true => incoming.accept_with(Arc::clone(&self.quiet_config)).ok()?,
+            false => incoming.accept().ok()?,
+        };
         match runtime::timeout(self.timings.handshake_timeout(), accepting).await {
             Ok(Ok(connection)) => Some(connection),
             Ok(Err(error)) => {
@@ -136,7 +142,7 @@ impl Server {
         }
     }
 
-    async fn serve(&self, connection: Connection) {
+    async fn serve(&self, connection: Connection, is_quiet: bool) {
         let Some(protocol) = Protocol::from_alpn(connection.alpn()) else { return };
         if protocol.is_members_only() {
             self.connections.track(&connection, protocol);
@@ -151,14 +157,16 @@ impl Server {
         if protocol == Protocol::Join {
             self.serve_join(&connection).await;
         } else {
-            self.serve_client(&connection).await;
+            self.serve_client(&connection, is_quiet).await;
         }
     }
 
     /// Waits for the hello within the deadline; closes the connection otherwise.
-    async fn admit(&self, connection: &Connection) -> Option<Admitted> {
+    async fn admit(&self, connection: &Connection, is_quiet: bool) -> Option<Admitted> {
         let Self { members, cookies, requests, budgets, .. } = self;
-        let hello = receive_hello(connection, members, cookies, requests, &budgets.tickets);
+        let timeout_ms = is_quiet.then_some(self.timings.idle_timeout_ms);
+        let hello =
+            receive_hello(connection, members, cookies, requests, &budgets.tickets, timeout_ms);
         let (code, reason) = match runtime::timeout(self.timings.handshake_timeout(), hello).await {
             Ok(Ok(admitted)) => return Some(admitted),
             Ok(Err(refusal)) => (refusal.code, refusal.reason),
@@ -174,7 +182,7 @@ impl Server {
     }
 
     async fn serve_peer(&self, connection: &Connection, protocol: Protocol) {
-        if self.admit(connection).await.is_none() {
+        if self.admit(connection, false).await.is_none() {
             return;
         }
         let Some(from) = self.members.node_of(endpoint_key(connection.remote_id())) else {
@@ -193,8 +201,8 @@ impl Server {
         .await;
     }
 
-    async fn serve_client(&self, connection: &Connection) {
-        let Some(admitted) = self.admit(connection).await else { return };
+    async fn serve_client(&self, connection: &Connection, is_quiet: bool) {
+        let Some(admitted) = self.admit(connection, is_quiet).await else { return };
         let quota = admitted.quota.as_deref();
         let _window = receive_window::widen_for_client(
             connection,
@@ -211,6 +219,7 @@ impl Server {
             caller: Caller { endpoint, rights: admitted.rights, expires_ms: admitted.expires_ms },
             connection: connection.clone(),
             connections: Arc::clone(&self.connections),
+            transport: Arc::clone(&self.transport),
             handler: admitted.named.clone().map_or(self.requests.clone(), |named| named),
             budget: admitted.ticket.and_then(|ticket| self.rate_limiter.budget(ticket, own)),
             memory: self.memory.clone(),

@@ -5,6 +5,7 @@
 mod clients;
 mod dialling;
 mod hostile;
+mod idle;
 mod joins;
 mod peers;
 mod restarts;
