@@ -81,20 +81,16 @@ impl Flusher {
     pub(crate) fn step(&mut self, jobs: &mut Vec<FlushJob>) {
         // The state machine is gone; the log holds what the on-disk state does not.
         let Some(core) = self.core.upgrade() else { return };
-        // A thread cannot get its priority back, so the choice is made for each step.
         let is_urgent = core.is_large() || core.throttle.lock().is_urgent();
-        if is_urgent || runtime::in_background(|| self.run_all(&core, jobs)).is_err() {
-            self.run_all(&core, jobs);
-        }
-    }
-
-    fn run_all(&mut self, core: &StateCore, jobs: &mut Vec<FlushJob>) {
         let is_due = jobs.iter().any(|job| matches!(job, FlushJob::Due));
-        for job in jobs.drain(..) {
-            self.run(core, job);
-        }
+        run_at_priority(is_urgent, || jobs.drain(..).for_each(|job| self.run(&core, job)));
         let is_quiet = is_due && std::mem::take(&mut self.recent_pages) < QUIET_FLUSH_PAGES;
         let traffic = if is_quiet { Traffic::Quiet } else { Traffic::Busy };
+        // No write needs the merges of a quiet state, so reads come first.
+        run_at_priority(is_urgent && !is_quiet, || self.maintain_and_report(&core, traffic));
+    }
+
+    fn maintain_and_report(&mut self, core: &StateCore, traffic: Traffic) {
         let has_more = self.maintain(core, traffic).unwrap_or_else(|error| {
             self.failed(core, "state maintenance failed", &error);
             true
@@ -335,6 +331,13 @@ impl Flusher {
         applier.keep_log_on_close();
         drop(applier);
         self.end(core, why);
+    }
+}
+
+/// A thread cannot get its priority back, so work that is not urgent runs on another.
+fn run_at_priority(is_urgent: bool, mut work: impl FnMut() + Send) {
+    if is_urgent || runtime::in_background(&mut work).is_err() {
+        work();
     }
 }
 
