@@ -1,6 +1,6 @@
 //! The backup of one moment, read by several readers and written by one thread.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use aspen_core::{
 use futures_util::future::{join_all, try_join};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::file::BackupWriter;
+use crate::file::{BackupWriter, MAGIC};
 use crate::follow::in_background;
 use crate::frame;
 use crate::lease_ttls::{with_known_ttls, with_ttls};
@@ -88,10 +88,27 @@ impl Location {
         progress: &Arc<Progress>,
     ) -> Result<BackupSummary, BackupError> {
         let file = self.clone();
-        let upload = in_background(move || file.create(false)).await?;
+        let upload =
+            in_background(move || file.refuse_other_file().and_then(|()| file.create(false)))
+                .await?;
         let (upload, summary) = back_up(store, moment, upload, progress).await?;
         let published = runtime::spawn_blocking(move || upload.publish()).await;
         published.flatten().map(|()| summary).map_err(self.failed("write"))
+    }
+
+    /// A mistyped path must not cost the user a file. An empty one may be a placeholder.
+    fn refuse_other_file(&self) -> Result<(), BackupError> {
+        let mut start = Vec::new();
+        if self.storage().is_none() && self.path().is_file() {
+            let file = self.open()?.0;
+            file.take(MAGIC.len() as u64).read_to_end(&mut start).map_err(self.failed("read"))?;
+        }
+        (start.is_empty() || start == MAGIC).ok_or_else(|| {
+            let path = self.display();
+            let detail =
+                format!("{path} exists and is not a backup; delete it, or choose another name");
+            InvalidRequest::new(detail).into()
+        })
     }
 }
 

@@ -18,7 +18,8 @@ const UNPINNED: &str = "cannot pin the state (insufficient rights or space): the
 /// Where a backup is written.
 #[non_exhaustive]
 pub enum BackupTarget {
-    /// A file or object, which is replaced once the backup is complete.
+    /// A file or object, which is replaced once the backup is complete. A file that exists must be
+    /// a backup, or empty.
     File(Location),
     /// A directory, which gets a new file that is named after the time.
     Directory(Location),

@@ -33,7 +33,7 @@ pub use privacy::make_private;
 pub use reader::BackupReader;
 pub(crate) use writer::BackupWriter;
 
-const MAGIC: &[u8; 8] = b"ASPENBAK";
+pub(crate) const MAGIC: &[u8; 8] = b"ASPENBAK";
 
 /// The format that this program writes and reads.
 const FORMAT: u32 = 1;

@@ -28,7 +28,7 @@ Examples:
 pub(crate) struct BackupArgs {
     #[command(subcommand)]
     pub(crate) command: Option<BackupCommand>,
-    /// The output file (overwritten if it exists), a directory in which to create a new file, or
+    /// The output file (a backup there is replaced), a directory in which to create a new file, or
     /// `-` for standard output. A file or directory may be s3://BUCKET/PREFIX.
     #[arg(required = true)]
     pub(crate) to: Option<PathBuf>,

@@ -129,6 +129,10 @@ pub(crate) async fn backup(db: Aspen) -> Result<()> {
     assert_eq!(copy.prefix("").all().await?, []);
 
     assert_eq!(copy.restore(&file).await?, keys);
+    assert_eq!(db.backup(&file).await?, keys);
+    std::fs::write(&damaged, "notes").unwrap();
+    assert!(db.backup(&damaged).await.unwrap_err().to_string().contains("is not a backup"));
+    assert_eq!(std::fs::read(&damaged).unwrap(), b"notes");
     assert_eq!(copy.prefix("table/").all().await?, db.prefix("table/").all().await?);
     copy.close().await;
     Ok(())

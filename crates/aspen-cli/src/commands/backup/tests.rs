@@ -25,7 +25,7 @@ async fn back_up_to(path: &Path, signals: &[Signal]) -> Result<(), CliError> {
 async fn a_backup_replaces_the_file_that_a_link_names_and_is_private() {
     let dir = tempfile::tempdir().unwrap();
     let (link, file) = (dir.path().join("link"), dir.path().join("file"));
-    fs::write(&file, "old").unwrap();
+    fs::write(&file, "ASPENBAK of yesterday").unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
     symlink("file", &link).unwrap();
     back_up_to(&link, &[]).await.unwrap();
