@@ -127,6 +127,7 @@ impl DialectRequest<'_> {
             is_trimmed: self.is_trimmed,
             has_quotes: !self.options.no_quotes,
             is_exact: self.options.exact,
+            has_header: self.has_header(),
             comment: self.options.comment,
             skipped_lines: self.options.skip_lines.unwrap_or(0),
             ..TableStyle::CSV

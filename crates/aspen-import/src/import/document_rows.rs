@@ -69,9 +69,7 @@ impl DocumentRows {
             let single = if width == 1 { "; for one column, pass --separator none" } else { "" };
             return Err(format!("{cells} cells, but {width} named columns{single}; {WIDE_ROW}"));
         }
-        if width > 1
-            && row.cells().map(|cell| cell.trim_start_matches('\u{feff}')).eq(header.cells())
-        {
+        if width > 1 && row.cells().eq(header.cells()) {
             return Err("the header is repeated (--skip-bad N skips such lines)".to_owned());
         }
         Ok(())

@@ -60,7 +60,7 @@ impl RowConverter {
         is_unterminated: bool,
     ) -> Result<Record, String> {
         self.check_length(row, line, is_unterminated)?;
-        self.check_for_another_file(row, line)?;
+        self.check_for_another_file(row)?;
         let Columns { key, ref values, width, is_named, .. } = self.columns;
         // Spreadsheets pad rows with empty cells, and omit empty cells at the end.
         let end = if is_named { width } else { row.width().max(width.min(row.len())).max(2) };
@@ -141,12 +141,10 @@ impl RowConverter {
     }
 
     /// Looks for the first row of another file, as `cat` leaves it when it joins exports.
-    fn check_for_another_file(&mut self, row: &Row, line: u64) -> Result<(), String> {
-        let cells = row.cells().map(|cell| cell.trim_start_matches('\u{feff}'));
-        if cells.eq(self.columns.header.iter().map(String::as_str)) {
+    fn check_for_another_file(&self, row: &Row) -> Result<(), String> {
+        if row.cells().eq(self.columns.header.iter().map(String::as_str)) {
             return Err("the header is repeated (--skip-bad N skips such lines)".to_owned());
         }
-        self.warnings.extend(row.byte_order_mark_warning(line));
         Ok(())
     }
 

@@ -105,9 +105,6 @@ impl PointReader {
             let line = record.line;
             self.formats.warnings.extend(self.records.take_warnings());
             let at = |problem| ImportError::invalid_line(line, problem);
-            if let Ok(Content::Row(row)) = &record.content {
-                self.formats.warnings.extend(row.byte_order_mark_warning(line));
-            }
             let raw = raw_points(record, &mut self.columns, &mut self.influx, &self.rules);
             self.formats.warnings.append(&mut self.influx.warnings);
             let Some(raw) = raw.map_err(at)? else { continue };

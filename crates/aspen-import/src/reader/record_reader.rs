@@ -227,7 +227,12 @@ impl<R: BufRead> RecordReader<R> {
                     _ => unclosed(self.lines, &lines),
                 };
             };
-            if let Err(problem) = parser.feed(text) {
+            // Joining files leaves their byte order marks at the starts of rows.
+            let unmarked = text.strip_prefix("\u{feff}".as_bytes()).filter(|_| lines.len() == 1);
+            if unmarked.is_some() && style.has_header && line > style.skipped_lines + 1 {
+                break TextError::AnotherFile;
+            }
+            if let Err(problem) = parser.feed(unmarked.unwrap_or(text)) {
                 break problem;
             }
             if !parser.is_open() {

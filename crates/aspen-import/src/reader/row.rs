@@ -11,6 +11,8 @@ pub(crate) struct TableStyle {
     pub(crate) has_quotes: bool,
     /// Whether an apostrophe before a formula belongs to the cell.
     pub(crate) is_exact: bool,
+    /// Whether the first row names the columns.
+    pub(crate) has_header: bool,
     /// The first character of lines that are not rows.
     pub(crate) comment: Option<u8>,
     /// The number of lines above the table.
@@ -24,6 +26,7 @@ impl TableStyle {
         is_trimmed: false,
         has_quotes: true,
         is_exact: false,
+        has_header: false,
         comment: None,
         skipped_lines: 0,
     };
@@ -39,14 +42,6 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// Returns a warning if the row begins with a byte order mark, as in concatenated files.
-    pub(crate) fn byte_order_mark_warning(&self, line: u64) -> Option<String> {
-        let has_mark = self.cell(0).starts_with('\u{feff}');
-        has_mark.then(|| {
-            format!("line {line} begins with a byte order mark, which stays in its first cell")
-        })
-    }
-
     pub(super) fn new(text: String, ends: Vec<usize>) -> Self {
         Self { text, ends }
     }

@@ -38,6 +38,12 @@ pub(crate) enum TextError {
     /// A quote in a cell without quotes, among lines that an open quote has mixed up.
     #[error("a quote in the middle of a cell, after an unclosed quote on an earlier line")]
     QuoteInCell,
+    /// A byte order mark in a table with a header.
+    #[error(
+        "another file begins here, so the header is repeated or changes; import the files one by \
+         one, or pass --skip-bad N if their columns are the same"
+    )]
+    AnotherFile,
     /// Line ends of two kinds.
     #[error("a bare carriage return, although other lines end in line feeds")]
     LoneReturn,

@@ -60,6 +60,7 @@ pub(crate) fn find_separator(input: &Input, style: TableStyle) -> Result<u8, Str
     let in_first: Vec<_> = candidates.iter().filter(|it| it.is_in_first).collect();
     let regular: Vec<_> = in_first.iter().copied().filter(|it| it.is_regular).collect();
     let found = match (&in_first[..], &regular[..]) {
+        ([], _) if is_piped(input, TableStyle { separator: b'|', ..style }) => return Ok(b'|'),
         // There is one column only, and the first record says so.
         ([], _) => return Ok(SEPARATORS[0].0),
         ([one], _) | (_, [one]) => one,
@@ -76,6 +77,13 @@ pub(crate) fn find_separator(input: &Input, style: TableStyle) -> Result<u8, Str
             found.name, other.name
         )),
     }
+}
+
+/// Returns whether a header and all rows have the same number of `|`. Markdown begins with one.
+fn is_piped(input: &Input, style: TableStyle) -> bool {
+    let widths = widths(input, Layout::Table(LineEnds::of(&input.start), style), false);
+    let is_regular = widths.len() > 1 && widths.iter().all(|it| *it > 1 && *it == widths[0]);
+    style.has_header && is_regular && !input.start.starts_with(b"|")
 }
 
 /// Returns the separator of most rows, unless the first two rows agree on one.

@@ -35,6 +35,7 @@ async fn unambiguous_files_need_no_flag() {
         ("a,b,b\n1,x,y\n", json!([{"a": 1, "b": "x", "b_2": "y"}])),
         ("a,b,,\n1,2,x,\n", json!([{"a": 1, "b": 2, "column3": "x"}])),
         ("a,b,\n1,2, \n", json!([{"a": 1, "b": 2}])),
+        ("a|b\n1|x, y\n", json!([{"a": 1, "b": "x, y"}])),
         ("v\n3.9\n3.10\n", json!([{"v": "3.9"}, {"v": "3.10"}])),
         ("os_version\n22.10\n", json!([{"os_version": "22.10"}])),
         ("price\n3.9\n3.50\n", json!([{"price": 3.9}, {"price": 3.5}])),

@@ -87,6 +87,7 @@ async fn a_refused_file_names_the_cause_and_creates_nothing() {
         ("a,b\n1,2,3\n", "", "line 2: 3 cells"),
         ("a,b\nx,y,z\nx,1\nx,2\nx,3\n", "", "line 2: 3 cells"),
         ("a,b\n1,2\na,b\n", "", "header is repeated"),
+        ("a,b\nx,y\n\u{feff}b,a\ny,x\n", "", "another file begins here"),
         ("a,b\n1,2\n3", "", "cut off"),
         ("a,b\n1,2\n", "--encoding klingon", "is unknown"),
         ("a,b\n1,2\n", "--header --no-header", "conflicts"),

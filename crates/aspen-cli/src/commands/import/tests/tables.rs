@@ -42,6 +42,7 @@ async fn files_keep_their_meaning_however_they_were_saved() {
             "csv --header --keep-last",
             &["K7=Rope,2", "M4=\"Bolt, M\",\"0,05\""][..],
         ),
+        ("\u{feff}a,1\n\u{feff}\"b\",2\n\"\u{feff}c\",3\n", "csv", &["a=1", "b=2", "\u{feff}c=3"]),
         ("\u{feff}\"A, long\",12,blue\r\nB,7,red\r\n", "csv", &["A, long=12,blue", "B=7,red"]),
         ("a\ton\r\nb\toff\r\n", "tsv", &["a=on", "b=off"]),
         ("a\t\"top\n dry\"\nb\t\"see\npage\tB, left\"\nc\t5\n", "tsv", {
@@ -69,7 +70,6 @@ async fn doubtful_tables_are_imported_with_a_warning() {
         ("k,v,note\na,1,x\n", "--header --value-column v", "not imported: \"note\"", "a=1"),
         ("k,a,b\nx,1\n", "--header", "line 2 has 2 of 3 cells", "x=1,"),
         ("k, v\na, 1\n", "--header", "spaces around cells are removed", "a=1"),
-        ("k,v\n\u{feff}a,1\n", "--header", "line 2 begins with a byte order", "\u{feff}a=1"),
         ("k,v,\na,1,x\n", "--header --value-column 3", "not imported: \"v\"", "a=x"),
     ] {
         let (printed, entries) =
