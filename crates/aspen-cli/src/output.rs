@@ -88,7 +88,15 @@ impl Output {
     }
 
     pub(crate) fn json(&mut self, value: &Json) -> Result<(), CliError> {
-        self.line(value)
+        if !self.is_terminal {
+            return self.line(value);
+        }
+        // JSON may hold the controls above ASCII's as they are, which a terminal obeys.
+        let escape = |c: char| match c.is_control() {
+            true => format!("\\u{:04x}", u32::from(c)),
+            false => c.into(),
+        };
+        self.line(value.to_string().chars().map(escape).collect::<String>())
     }
 
     /// Prints a line. In CSV and JSON Lines it is a remark, so that the output has only rows.

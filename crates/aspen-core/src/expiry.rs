@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::{
-    AtomicOperation, Command, InvalidRequest, Key, LEASE_TTL_MS_MAX, LoadEntry, LoadStep,
-    Operation, Value, validate_ttl,
+    AtomicOperation, Command, Compare, InvalidRequest, Key, LEASE_TTL_MS_MAX, LoadEntry, LoadStep,
+    Operation, Transaction, Value, validate_ttl,
 };
 
 /// The latest time at which a key can expire, in Unix milliseconds: the start of the year 10000.
@@ -66,6 +66,21 @@ impl Expiry {
                 .into(),
             None => vec![Operation::put(key, value)],
         })
+    }
+}
+
+impl Transaction {
+    /// Returns a transaction that sets a key if its value is `expected`, and keeps its expiry or
+    /// lease. Otherwise it reads the key.
+    #[doc(hidden)]
+    pub fn swap(key: Key, expected: Value, value: Value) -> Self {
+        let set = |operation| Operation::Atomic { key: key.clone(), operation };
+        Self {
+            compares: vec![Compare::value(key.clone(), expected)],
+            success: AtomicOperation::overwrite(value).map(set).into(),
+            failure: vec![Operation::Get { key }],
+            ..Self::default()
+        }
     }
 }
 

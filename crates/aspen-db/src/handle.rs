@@ -108,9 +108,9 @@ impl Aspen {
     /// stored under `prefix`, within this handle's own namespace. A ticket that is limited to some
     /// prefixes needs one.
     ///
-    /// Plain keys are never prefixed, so they must begin with the namespace. Other keys are
-    /// refused, and scans, watches and SQL leave them out. [`Aspen::client`] still reaches all keys
-    /// that the ticket allows.
+    /// Plain keys are never prefixed, so they must begin with the namespace, and continue with a
+    /// separator if it ends in none. Other keys are refused, and scans, watches and SQL leave them
+    /// out. [`Aspen::client`] still reaches all keys that the ticket allows.
     ///
     /// ```
     /// # #[tokio::main]
@@ -214,6 +214,7 @@ impl Aspen {
     pub(crate) fn key(&self, key: impl AsRef<[u8]>) -> Result<Key> {
         let key = to_key(key)?;
         self.database().prefix().check_key(&key)?;
+        self.layers.namespace.refuse_neighbor(&key)?;
         Ok(key)
     }
 
@@ -226,7 +227,9 @@ impl Aspen {
 
     /// Returns the part of a range that lies in this handle's namespace.
     pub(crate) fn clamp(&self, range: KeyRange) -> Result<KeyRange> {
-        Ok(self.database().prefix().clamp(&range)?)
+        let range = self.database().prefix().clamp(&range)?;
+        self.layers.namespace.refuse_neighbors(&range)?;
+        Ok(range)
     }
 
     /// Returns the underlying client, for leases, revisions, stale reads and cluster operations.

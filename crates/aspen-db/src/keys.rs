@@ -50,7 +50,7 @@ impl Aspen {
         Ok(self.write(WriteCommand::CompareAndSwap { key, expected: None, value }).await?.succeeded)
     }
 
-    /// Sets a key only if its value is `expected`. Returns whether it was set.
+    /// Sets a key only if its value is `expected`, and keeps its TTL. Returns whether it was set.
     #[doc(alias = "cas")]
     pub async fn compare_and_swap(
         &self,
@@ -59,8 +59,9 @@ impl Aspen {
         value: impl AsRef<[u8]>,
     ) -> Result<bool> {
         let (key, expected, value) =
-            (self.key_to_write(key).await?, Some(to_value(expected)?), to_value(value)?);
-        Ok(self.write(WriteCommand::CompareAndSwap { key, expected, value }).await?.succeeded)
+            (self.key_to_write(key).await?, to_value(expected)?, to_value(value)?);
+        let swap = aspen_core::Transaction::swap(key, expected, value);
+        Ok(self.write(WriteCommand::Transaction(swap)).await?.succeeded)
     }
 
     /// Deletes a key. Returns whether it existed.

@@ -49,15 +49,20 @@ impl Aspen {
     ) -> Result<TimeSeries> {
         options.validate()?;
         let opened = self.open_time_series(name, options.clone()).await?;
-        let meaning = |it: &TimeSeriesOptions| {
-            let widths: Vec<_> = it.rollups.iter().map(|rollup| rollup.width_ns).collect();
-            (it.kept_ns(), widths, it.bucket_ns, it.percentiles)
-        };
-        match opened.series.options() {
-            stored if meaning(stored) == meaning(&options) => Ok(opened),
-            stored => Err(Error::invalid(format!(
-                "time series collection {name:?} exists with other options, {stored:?}; open it \
-                 without options, and call set_retention to change its retention"
+        let widths =
+            |it: &TimeSeriesOptions| Vec::from_iter(it.rollups.iter().map(|it| it.width_ns));
+        let stored = opened.series.options();
+        let differences = [
+            (widths(stored) != widths(&options), "roll-ups"),
+            (stored.kept_ns() != options.kept_ns(), "retention"),
+            (stored.bucket_ns != options.bucket_ns, "bucket"),
+            (stored.percentiles != options.percentiles, "percentiles"),
+        ];
+        match differences.into_iter().find(|(differs, _)| *differs) {
+            None => Ok(opened),
+            Some((_, option)) => Err(Error::invalid(format!(
+                "time series collection {name:?} exists with other options for its {option}; open \
+                 it without options, and call set_retention to change its retention"
             ))),
         }
     }

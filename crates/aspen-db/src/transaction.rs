@@ -9,7 +9,7 @@ use aspen_layers::{PlainDeletion, PlainWrites};
 use bytes::Bytes;
 
 use crate::bounds::{byte_range, prefix_range};
-use crate::keys::{to_key, to_millis, to_value};
+use crate::keys::{to_millis, to_value};
 use crate::scan::Source;
 use crate::{Aspen, Error, KeyBounds, Result, Scan};
 
@@ -98,7 +98,8 @@ impl Aspen {
 
     /// Runs a single write of a layer, which may guess what it would otherwise read first.
     #[cfg(feature = "documents")]
-    pub(crate) async fn write_alone<T, F>(&self, body: impl FnMut(Transaction) -> F) -> Result<T>
+    #[doc(hidden)]
+    pub async fn write_alone<T, F>(&self, body: impl FnMut(Transaction) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
@@ -180,7 +181,7 @@ impl Attempt {
 impl Transaction {
     /// Returns the value of a key, or `None` if it does not exist.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        Ok(self.tx.get(&to_key(key)?).await?.map(Bytes::from))
+        Ok(self.tx.get(&self.db.key(key)?).await?.map(Bytes::from))
     }
 
     /// Sets the value of a key, and removes its TTL if it has one.
@@ -229,7 +230,7 @@ impl Transaction {
 
     /// Converts a key that is to be written or deleted.
     pub(crate) fn key_to_write(&self, key: impl AsRef<[u8]>) -> Result<Key> {
-        let key = to_key(key)?;
+        let key = self.db.key(key)?;
         self.attempt.changes().written.add(&key)?;
         Ok(key)
     }

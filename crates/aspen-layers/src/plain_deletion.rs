@@ -124,7 +124,8 @@ impl PlainDeletion {
         store: &dyn KeyValueStore,
     ) -> Result<(), ReadError> {
         let (prefix, mut writes) = (Prefix::new(namespace.join("")), PlainWrites::default());
-        transaction.compares.iter().try_for_each(|compare| prefix.check_key(&compare.key))?;
+        let check_key = |key| prefix.check_key(key).and_then(|()| namespace.refuse_neighbor(key));
+        transaction.compares.iter().try_for_each(|compare| check_key(&compare.key))?;
         for operation in transaction.success.iter().chain(&transaction.failure) {
             match operation {
                 Operation::DeleteRange { range } => {
@@ -136,11 +137,14 @@ impl PlainDeletion {
                 | Operation::PutVersionstamped { key, .. }
                 | Operation::Atomic { key, .. }
                 | Operation::Delete { key } => {
-                    prefix.check_key(key)?;
+                    check_key(key)?;
                     writes.add(key)?;
                 }
-                Operation::Get { key } => prefix.check_key(key)?,
-                Operation::Scan { range, .. } => prefix.check_range(range)?,
+                Operation::Get { key } => check_key(key)?,
+                Operation::Scan { range, .. } => {
+                    prefix.check_range(range)?;
+                    namespace.refuse_neighbors(range)?;
+                }
             }
         }
         writes.check(store).await
@@ -155,7 +159,10 @@ impl PlainDeletion {
 }
 
 fn require_within(namespace: &Namespace, range: &KeyRange) -> Result<(), InvalidRequest> {
-    Prefix::new(namespace.join("")).check_range(range)
+    Prefix::new(namespace.join("")).check_range(range)?;
+    // Clearing the namespace looks for neighbors among the keys that exist.
+    let is_own = *range == KeyRange::prefix(namespace.join(""));
+    if is_own { Ok(()) } else { namespace.refuse_neighbors(range) }
 }
 
 /// Refuses a range that holds a layer's keys, unless it is the namespace and they are its own.
@@ -173,7 +180,10 @@ async fn check_range(
     let mut rest = Some(range.clone());
     loop {
         let mut others = keys.iter().filter(|key| !(is_own && namespace.contains(key.as_bytes())));
-        if let Some((key, layer)) = others.find_map(|key| Some((key, layer_of(key)?))) {
+        let neighbor = |key| namespace.refuse_neighbor(key).err().map(|_| "another namespace");
+        if let Some((key, layer)) =
+            others.find_map(|key| Some((key, layer_of(key).or_else(|| neighbor(key))?)))
+        {
             return Err(refusal(key, layer, namespace, is_own).into());
         }
         let Some(range) = rest else { return Ok(()) };

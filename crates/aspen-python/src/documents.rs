@@ -263,9 +263,21 @@ impl Collection {
         call?.spawned()
     }
 
-    fn bulk(&self, query: QueryArgument, name: Option<String>) -> Result<BulkRun> {
+    fn bulk(
+        &self,
+        query: QueryArgument,
+        name: Option<String>,
+        patch: Option<DocumentJson>,
+        is_deletion: bool,
+    ) -> Result<BulkRun> {
         self.0.with(|view| {
-            let change = view.documents.bulk(query.0.filter);
+            let change = match (view.documents.bulk(query.0.filter), patch) {
+                (change, Some(DocumentJson(patch))) => {
+                    change.patching(&layer::Patch::of(patch).map_err(layer::DocumentError::from)?)
+                }
+                (change, None) if is_deletion => change.deleting(),
+                (change, None) => change,
+            };
             let change = name.into_iter().fold(change, layer::BulkChange::named);
             Ok(BulkRun(view.attach(layer::BulkRun::new(change).into())))
         })

@@ -36,8 +36,9 @@ struct Run {
 
 #[pymethods]
 impl Attempts {
+    /// `is_one_write` lets the first attempt guess what it would otherwise read.
     #[new]
-    fn new(db: &Database) -> Result<Self> {
+    fn new(db: &Database, is_one_write: bool) -> Result<Self> {
         let db = db.0.get()?;
         db.connection.refuse_in_transaction()?;
         let (begin, begun) = mpsc::channel(1);
@@ -48,7 +49,10 @@ impl Attempts {
             committed.map(|committed| committed.map_err(|_| Error::custom(BodyFailed)))
         };
         let owned = db.clone();
-        let transact = async move { owned.transact(body).await }.boxed();
+        let transact = match is_one_write {
+            true => async move { owned.write_alone(body).await }.boxed(),
+            false => async move { owned.transact(body).await }.boxed(),
+        };
         let _counted = db.connection.transactions.clone();
         Ok(Self(db.attach_view(Mutex::new(Some(Run { transact, begun, commit: None, _counted })))))
     }

@@ -248,6 +248,8 @@ async def test_a_number_and_its_text_never_count_as_different(db):
             await done(places.delete_where(where))
         with pytest.raises(InvalidError, match="write the value like that"):
             await done(places.count(where))
+    with pytest.raises(InvalidError, match="cannot compare `zip`"):
+        await done(places.count(~(field("zip") > 3)))
     assert await done(places.count(~field("zip").is_in([10001, "10001"]))) == 1
     assert await done(places.count()) == 2
 
@@ -262,3 +264,29 @@ async def test_a_model_refuses_an_order_of_mixed_times(db):
     await done(visits.insert_many([Visit(at) for at in times]))
     with pytest.raises(InvalidError, match="cannot order by `at`"):
         await done(visits.find_one(order_by="at"))
+
+
+async def test_a_table_refuses_keys_that_json_would_merge(db):
+    table = db.table("counts")
+    with pytest.raises(InvalidError, match="the same in JSON"):
+        await done(table.put("k", {"deep": {1: "a", "1": "b"}}))
+    await done(table.put("k", {1: "a", "2": "b"}))
+    assert await done(table.get("k")) == {"1": "a", "2": "b"}
+
+
+async def test_a_patch_to_a_taken_value_is_refused(db):
+    users = await done(db.collection("users", indexes=[aspen_db.Index("e", "e", unique=True)]))
+    for id in "ab":
+        await done(users.put(id, {"e": id}))
+    with pytest.raises(aspen_db.DuplicateError):
+        await done(users.patch("a", {"e": "b"}))
+    assert await done(users.patch("a", {"e": "c"})) == {"e": "c"}
+
+
+async def test_a_name_stands_for_one_patch(db):
+    items = await done(db.collection("items"))
+    await done(items.insert({"price": 1}))
+    for changed in (1, 0):
+        assert (await done(items.update_where(None, {"price": 2}, name="rise"))).changed == changed
+    with pytest.raises(InvalidError, match="another filter or patch"):
+        await done(items.update_where(None, {"price": 3}, name="rise"))

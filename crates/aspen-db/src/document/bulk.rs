@@ -35,7 +35,8 @@ pub struct Bulk<'a, T> {
 
 impl<'a, T: DocumentType> Bulk<'a, T> {
     /// Stores the progress in the collection under a name. Any process that runs a change with that
-    /// name continues there, and does nothing once it is finished. It must have the same filter.
+    /// name continues there, and does nothing once it is finished. It must have the same filter
+    /// and patch.
     pub fn named(self, name: impl Into<String>) -> Self {
         Self { change: self.change.named(name), ..self }
     }
@@ -53,7 +54,8 @@ impl<'a, T: DocumentType> Bulk<'a, T> {
     /// Patches each document as [`Collection::patch`] does.
     pub async fn patch(self, patch: &Patch) -> Result<BulkProgress> {
         let documents = &self.collection.documents;
-        self.run(|stored| Ok(Edit::Replace(patched(documents, stored, patch)?.0))).await
+        let bulk = Self { change: self.change.patching(patch), ..self };
+        bulk.run(|stored| Ok(Edit::Replace(patched(documents, stored, patch)?.0))).await
     }
 
     /// Changes the stored JSON of each document, which must be a `T` with the same id afterwards.
@@ -70,7 +72,7 @@ impl<'a, T: DocumentType> Bulk<'a, T> {
 
     /// Deletes the documents.
     pub async fn delete(self) -> Result<BulkProgress> {
-        self.run(|_| Ok(Edit::Delete)).await
+        Self { change: self.change.deleting(), ..self }.run(|_| Ok(Edit::Delete)).await
     }
 
     async fn run(self, edit: impl Fn(&Document) -> Result<Edit>) -> Result<BulkProgress> {

@@ -64,3 +64,14 @@ async fn a_cross_shard_transaction_sets_expires_at() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_swap_keeps_the_expiry() -> Result<()> {
+    let db = Aspen::memory().await?;
+    db.put_with_ttl("login", "a long value", Duration::from_hours(1)).await?;
+    assert!(!db.compare_and_swap("login", "other", "b").await?);
+    assert!(db.compare_and_swap("login", "a long value", "b").await?);
+    assert_eq!(db.get("login").await?.unwrap(), "b");
+    assert!(db.ttl("login").await?.is_some());
+    Ok(())
+}

@@ -162,13 +162,19 @@ fn a_text_that_parsing_would_change_is_refused() {
 }
 
 #[tokio::test]
-async fn a_named_change_keeps_its_filter() -> Result<()> {
+async fn a_named_change_keeps_its_filter_and_patch() -> Result<()> {
     let db = Aspen::memory().await?;
     let offers = db.collection::<Offer>("offers").await?;
     let cleanup = async |limit: u8| offers.bulk(field("price").lt(limit)).named("x").delete().await;
     put(offers.raw(), "a", json!({"price": "5"})).await?;
     assert_eq!((cleanup(1).await?.changed, cleanup(1).await?.changed), (0, 0));
     assert_refused(cleanup(9).await, "another filter");
+    let change = || offers.bulk(field("price").gt(0)).named("y");
+    let price = |price: &str| Patch::merge(json!({"price": price}));
+    assert_eq!(change().patch(&price("6")).await?.changed, 1);
+    assert_eq!(change().patch(&price("6")).await?.changed, 0);
+    assert_refused(change().patch(&price("7")).await, "another filter or patch");
+    assert_refused(change().delete().await, "another filter or patch");
     Ok(())
 }
 
@@ -184,5 +190,23 @@ async fn a_feed_delivers_the_writes_of_a_migration() -> Result<()> {
     let change = changes.next_batch().await?.changes.remove(0);
     assert_eq!(change.value().map(|offer| offer.price), Some(Decimal::new(15, 1)));
     assert!(change.previous_error().unwrap().contains("price"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_limit_hides_no_time_that_does_not_compare() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let events = db.raw_collection("events", Default::default()).await?;
+    events.set_kinds(&[("at", Some(FieldKind::Datetime))]).await?;
+    events.create_index(DocumentIndex::new("by_at").field("at"), |_| {}).await?;
+    for day in 10..30 {
+        put(&events, day, json!({"at": format!("2030-01-{day}T00:00:00")})).await?;
+    }
+    let newest = || Query::all().descending("at").limit(1);
+    assert_eq!(ids(&events, newest()).await? + &ids(&events, newest()).await?, "2929");
+    put(&events, "new", json!({"at": "2031-01-01T00:00:00Z"})).await?;
+    for _ in 0..2 {
+        assert_refused(ids(&events, newest()).await, "all or none have a zone");
+    }
     Ok(())
 }

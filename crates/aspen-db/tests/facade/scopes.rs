@@ -149,6 +149,7 @@ async fn plain_writes_leave_the_keys_of_layers_alone() -> Result<()> {
     assert_eq!(db.prefix("").all().await?, before);
     // It has the form of a document's key, but there is no such collection.
     db.put(aspen_db::tuple::pack(&(7, 1, "id"))?, "").await?;
+    db.put(aspen_db::tuple::pack(&(7, 0, "documents"))?, "").await?;
     db.put(aspen_db::tuple::pack(&("users", 0, "documents"))?, "").await?;
     db.put([&b"timeseries/"[..], &1_u64.to_be_bytes()].concat(), "").await
 }
@@ -218,5 +219,32 @@ async fn the_body_of_a_loop_can_write_while_its_stream_is_not_polled() -> Result
     assert_eq!(count.await?, 10);
     let end = UNIX_EPOCH + Duration::from_secs(1);
     assert_eq!(meters.points(&power, UNIX_EPOCH..end).await?.len(), 10);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_namespace_without_a_separator_stays_out_of_its_neighbor() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let (one, cause) = (db.namespace("t-1")?, "does not end with a separator");
+    db.namespace("t-10")?.put("t-10/secret", "theirs").await?;
+    one.put("t-1/own", "mine").await?;
+    one.table::<u8, u8>("stock").put(&1, &2).await?;
+
+    assert_refused(one.get("t-10/secret").await, cause);
+    assert_refused(one.get("t-1-eu/secret").await, cause);
+    assert_refused(one.delete("t-10/secret").await, cause);
+    assert_refused(one.transact(async |tx| tx.get("t-10/secret").await).await, cause);
+    assert_refused(one.prefix("").all().await, cause);
+    assert_refused(one.watch("t-1").await.map(drop), cause);
+    assert_refused(one.sql("SELECT * FROM kv").await, cause);
+    assert_refused(one.delete_prefix("t-10/").await, cause);
+    assert_refused(one.delete_prefix("t-1").await, cause);
+    assert_eq!(one.prefix("t-1/").all().await?.len(), 1);
+    assert_eq!(one.sql("SELECT * FROM kv WHERE key GLOB 't-1/*'").await?.rows().len(), 1);
+    assert_eq!(one.sql("SELECT * FROM stock").await?.rows().len(), 1);
+
+    assert!(db.delete("t-10/secret").await?);
+    one.delete_prefix("t-1").await?;
+    assert_eq!(db.prefix("").all().await?, []);
     Ok(())
 }

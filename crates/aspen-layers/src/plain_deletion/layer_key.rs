@@ -25,11 +25,8 @@ pub(super) fn private_layer_of(key: &[u8]) -> Option<&'static str> {
         None
     } else if after(key, b"coordination/").any(is_primitive) {
         Some("a queue, lock or other coordination primitive")
-    } else if after(key, b"timeseries/").any(is_time_series) {
-        Some("a time series collection")
     } else {
-        let is_header = is_collection_header(key) && possible_owners(key).next().is_some();
-        is_header.then_some("a collection or directory")
+        after(key, b"timeseries/").any(is_time_series).then_some("a time series collection")
     }
 }
 

@@ -151,10 +151,13 @@ class DocumentCodec(Generic[T]):
             stored, before, after, lambda fields: self._read(fields, stored.id)
         )
 
+    def patch(self, patch: Mapping[str, Any] | list[Any]) -> Any:
+        return _json.typed(patch) if self.model else patch
+
     def patched(
         self, handle: _native.Collection, stored: Document, patch: Mapping[str, Any] | list[Any]
     ) -> Document:
-        patch = _json.typed(patch) if self.model else patch
+        patch = self.patch(patch)
         fields = handle.patched(stored, patch)
         if not isinstance(fields, dict):
             raise InvalidError("the patched document is not a JSON object")

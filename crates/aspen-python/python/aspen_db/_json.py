@@ -3,6 +3,7 @@
 import base64
 import dataclasses
 import json
+import re
 import sys
 from collections.abc import Callable, Mapping
 from datetime import date, datetime, time, timedelta, timezone
@@ -95,6 +96,8 @@ def _merge(python: Any, plain: Any) -> Any:
     if isinstance(python, dict) and isinstance(plain, dict) and len(python) == len(plain):
         pairs = zip(plain, python.values(), strict=True)
         return {name: _merge(python.get(name, item), plain[name]) for name, item in pairs}
+    if isinstance(python, dict) and isinstance(plain, dict):
+        _refuse_repeated_names([(str(name), item) for name, item in python.items()])
     if isinstance(python, list | tuple) and isinstance(plain, list) and len(python) == len(plain):
         return list(map(_merge, python, plain))
     if isinstance(python, datetime | timedelta | Decimal):
@@ -120,7 +123,20 @@ def _encoder(simplify: Callable[[Any], Any]) -> Callable[[object], str]:
     return encode
 
 
-encode = _encoder(_simplify)
+def _refuse_repeated_names(pairs: list[tuple[str, Any]]) -> None:
+    if len(dict(pairs)) < len(pairs):
+        raise InvalidError('two keys of a dict are the same in JSON, as 1 and "1" are; keep one')
+
+
+def encode(value: object) -> str:
+    text = _encode(value)
+    if _CONVERTED_NAME.search(text):
+        json.loads(text, object_pairs_hook=_refuse_repeated_names)
+    return text
+
+
+_CONVERTED_NAME = re.compile(r'"(?:-?\d[\d.e+-]*|true|false|null)":')
+_encode = _encoder(_simplify)
 encode_document = _encoder(_simplify_for_queries)
 raw_decode = json.JSONDecoder().raw_decode
 

@@ -203,7 +203,13 @@ pub(crate) async fn cas(
     PlainWrites::check_keys(store, [&key]).await?;
     let expected = args.expect.as_ref().map(|text| input::value(text.as_bytes())).transpose()?;
     let value = input::value(args.new.as_bytes())?;
-    let outcome = store.write(WriteCommand::CompareAndSwap { key, expected, value }).await?;
+    let command = match expected {
+        Some(expected) => WriteCommand::Transaction(Transaction::swap(key, expected, value)),
+        None => WriteCommand::CompareAndSwap { key, expected: None, value },
+    };
+    let mut outcome = store.write(command).await?;
+    // A swap takes two steps, of which the last has its result.
+    outcome.results = outcome.results.pop().into_iter().collect();
     print_branch(&outcome, output)
 }
 

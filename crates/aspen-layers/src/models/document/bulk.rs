@@ -59,6 +59,8 @@ pub struct BulkChange {
     documents: Collection,
     filter: Predicate,
     name: Option<String>,
+    /// Tells the change from another of the same name. It is empty for a function.
+    action: String,
 }
 
 impl Collection {
@@ -68,15 +70,28 @@ impl Collection {
     /// transactions that give way to other clients. A document that matches all along is changed
     /// exactly once, and no concurrent write is lost. Readers see the change take effect gradually.
     pub fn bulk(&self, filter: Predicate) -> BulkChange {
-        BulkChange { documents: self.clone(), filter, name: None }
+        BulkChange { documents: self.clone(), filter, name: None, action: String::new() }
     }
 }
 
 impl BulkChange {
     /// Stores the progress in the collection under a name. Any process that runs a change with that
-    /// name continues there, and does nothing once it is finished. It must have the same filter.
+    /// name continues there, and does nothing once it is finished. It must have the same filter
+    /// and patch.
     pub fn named(self, name: impl Into<String>) -> Self {
         Self { name: Some(name.into()), ..self }
+    }
+
+    /// Declares that the caller's edits apply this patch.
+    #[doc(hidden)]
+    pub fn patching(self, patch: &Patch) -> Self {
+        Self { action: patch.text(), ..self }
+    }
+
+    /// Declares that the caller's edits delete the documents.
+    #[doc(hidden)]
+    pub fn deleting(self) -> Self {
+        Self { action: "delete".to_owned(), ..self }
     }
 
     /// Patches the documents. `observe` gets the progress after each transaction.
@@ -88,8 +103,8 @@ impl BulkChange {
         patch: &Patch,
         observe: impl FnMut(BulkProgress),
     ) -> Result<BulkProgress, BulkError<DocumentError>> {
-        self.rewrite(|old| Ok(Edit::Replace(self.documents.patched(old.value()?, patch)?)), observe)
-            .await
+        let edit = |old: &Document| Ok(Edit::Replace(self.documents.patched(old.value()?, patch)?));
+        self.clone().patching(patch).rewrite(edit, observe).await
     }
 
     /// Deletes the documents. `observe` gets the progress after each transaction.
@@ -100,7 +115,7 @@ impl BulkChange {
         &self,
         observe: impl FnMut(BulkProgress),
     ) -> Result<BulkProgress, BulkError<DocumentError>> {
-        self.rewrite(|_| Ok(Edit::Delete), observe).await
+        self.clone().deleting().rewrite(|_| Ok(Edit::Delete), observe).await
     }
 
     /// Changes the documents with a function, which may run more than once for each. `observe` gets

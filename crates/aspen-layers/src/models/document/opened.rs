@@ -1,6 +1,7 @@
 //! A handle's view of a collection: one generation of its metadata.
 
 use std::sync::OnceLock;
+use std::sync::atomic::AtomicBool;
 
 use aspen_core::runtime::boxed;
 use aspen_txn::{Database, Transaction};
@@ -33,6 +34,8 @@ pub(crate) struct OpenedCollection {
     schema: OnceLock<Result<Option<Schema>, InvalidSchema>>,
     pub(super) fields: FieldRecorder,
     pub(crate) records: index::Collection<DocumentCodec>,
+    /// Whether the times that an order has last met had no zone.
+    pub(super) has_local_times: AtomicBool,
 }
 
 /// A write of one document.
@@ -75,7 +78,9 @@ impl OpenedCollection {
                 }
                 records => records?,
             };
-            let mut opened = Self { metadata, declared, tuples, schema, fields, records };
+            let has_local_times = AtomicBool::default();
+            let mut opened =
+                Self { metadata, declared, tuples, schema, fields, records, has_local_times };
             if is_unchecked && intent != Intent::Inspect {
                 let is_stored = opened.find_spoiled_indexes(subspace).await?;
                 // Open it again, so that those indexes go on taking arrays.

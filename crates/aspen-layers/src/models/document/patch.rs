@@ -107,6 +107,17 @@ impl Patch {
         }
     }
 
+    pub(super) fn text(&self) -> String {
+        match self {
+            Self::Merge(patch) => {
+                let mut sorted = patch.clone();
+                sorted.sort_all_objects();
+                sorted.to_string()
+            }
+            Self::Operations(Operations(patch)) => patch.to_string(),
+        }
+    }
+
     /// Applies the patch to a document. The result may be invalid as a document, such as an array.
     ///
     /// # Errors

@@ -318,9 +318,12 @@ impl ResolvedField {
             return Ok(());
         }
         let listed = self.tests.iter().flat_map(operands);
+        // A range leaves out every such text, whichever number it spells.
+        let has_range = self.tests.iter().any(|test| matches!(test, Test::Within(_)));
         let spells = |text: &Element, number: &Element| {
             matches!((text, number), (Element::String(_), Element::Tuple(_)))
-                && operand::converted(ValueType::Number, text, true).as_ref() == Some(number)
+                && operand::converted(ValueType::Number, text, true)
+                    .is_some_and(|spelt| has_range || spelt == *number)
         };
         let unlisted = values.iter().filter(|value| !listed.clone().any(|it| it == *value));
         let mut pairs = unlisted.flat_map(|value| repeat(value).zip(listed.clone()));

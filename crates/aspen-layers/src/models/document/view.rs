@@ -6,6 +6,7 @@
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use aspen_core::InvalidRequest;
 
@@ -66,6 +67,17 @@ impl FieldView<DocumentCodec> for DocumentView {
             Some(doubt)
         };
         index.columns().iter().zip(&tuples.columns).map(doubt).collect()
+    }
+
+    fn unordered_sorts(&self, path: &str) -> Option<[Test; 2]> {
+        let field = self.fields.0.get(path).filter(|field| field.is_zoned.is_none())?;
+        let has_local = self.opened.has_local_times.load(Relaxed);
+        matches!(field.place.kind?, FieldKind::Datetime | FieldKind::Time)
+            .then(|| [times(has_local), times(!has_local)])
+    }
+
+    fn swap_unordered_sorts(&self) {
+        self.opened.has_local_times.fetch_not(Relaxed);
     }
 
     fn check_filtered(
@@ -138,12 +150,8 @@ impl DocumentView {
         let is_strict = field.is_modelled && !self.coerces;
         let has_fixed_zone =
             matches!(field.holds.kind(), Some(FieldKind::Timestamp | FieldKind::LocalDatetime));
-        let other_zone = field.is_zoned.filter(|_| !(is_strict && has_fixed_zone)).map(
-            |is_zoned| match is_zoned {
-                true => Test::StartsWith(LOCAL.to_owned()),
-                false => within(Unbounded, Excluded(LOCAL.into())),
-            },
-        );
+        let other_zone = field.is_zoned.filter(|_| !(is_strict && has_fixed_zone));
+        let other_zone = other_zone.map(|is_zoned| times(!is_zoned));
         let least = match (field.holds, field.place.kind) {
             _ if is_strict || !field.is_modelled => None,
             (ValueType::Number | ValueType::Bool, _) => Some(Element::from("")),
@@ -152,6 +160,14 @@ impl DocumentView {
         let tests =
             other_zone.into_iter().chain(least.map(|least| within(Included(least), Unbounded)));
         tests.chain(vague_texts(field)).filter(|_| field.is_compared()).collect()
+    }
+}
+
+/// Returns the test of the times with a zone, or of those without.
+fn times(is_zoned: bool) -> Test {
+    match is_zoned {
+        true => Test::Within(Interval { lower: Unbounded, upper: Excluded(LOCAL.into()) }),
+        false => Test::StartsWith(LOCAL.to_owned()),
     }
 }
 

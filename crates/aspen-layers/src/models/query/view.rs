@@ -16,6 +16,13 @@ pub(crate) trait FieldView<C: Codec>: Send + Sync {
     /// Returns the doubt about each column, or `None` if the index may lack matching records.
     fn doubts(&self, index: &IndexDefinition<C>) -> Option<Vec<Doubt>>;
 
+    /// Returns tests of two sorts of values that have no order between them, if a field may hold
+    /// either. The first is expected not to occur.
+    fn unordered_sorts(&self, path: &str) -> Option<[Test; 2]>;
+
+    /// Notes that the first of those sorts has occurred.
+    fn swap_unordered_sorts(&self);
+
     /// Refuses a value from an index entry that [`FieldView::values`] would refuse in a record.
     fn check_filtered(&self, key: &C::Key, path: &str, value: &Element) -> Result<(), QueryError>;
 

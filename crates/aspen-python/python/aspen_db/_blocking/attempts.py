@@ -10,8 +10,13 @@ from aspen_db._scope import Attempt
 from aspen_db._types import T
 
 
-def transact(db: _native.Database, body: Callable[[_native.Transaction], T]) -> T:
-    with closing(_native.Attempts(db)) as attempts:
+def transact(
+    db: _native.Database,
+    body: Callable[[_native.Transaction], T],
+    *,
+    is_one_write: bool = False,
+) -> T:
+    with closing(_native.Attempts(db, is_one_write)) as attempts:
         tx = wait(attempts.next(commit=False))
         while tx:
             try:

@@ -140,7 +140,7 @@ class Database:
         return wait(self._handle.expire(key, None))
 
     def compare_and_swap(self, key: Data, expected: Data, value: Data) -> bool:
-        """Set a key only if its value is `expected`. Return whether it was set."""
+        """Set a key only if its value is `expected`, keeping its TTL. Return whether it was set."""
         return wait(self._handle.compare_and_swap(key, expected, value))
 
     def add(self, key: Data, delta: int = 1) -> int:

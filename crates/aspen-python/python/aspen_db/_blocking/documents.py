@@ -180,16 +180,17 @@ class Collection(_Documents[D]):
     def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:
         """Let `change` modify a document. Return the result, or None if it does not exist.
 
-        `change` runs again after a conflict. With a model, it may return a changed copy instead.
+        `change` may run more than once, and cannot use the database. With a model, it may return a
+        changed copy instead.
         """
-        return transact(self._db, lambda tx: self._within(tx).update(id, change))
+        return transact(self._db, lambda tx: self._within(tx).update(id, change), is_one_write=True)
 
     def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
         """Change some fields of a document. Return the result, or None if it does not exist.
 
         A dict is a JSON Merge Patch, in which None removes a field. A list is a JSON Patch.
         """
-        return transact(self._db, lambda tx: self._within(tx).patch(id, patch))
+        return transact(self._db, lambda tx: self._within(tx).patch(id, patch), is_one_write=True)
 
     def update_where(
         self,
@@ -200,7 +201,7 @@ class Collection(_Documents[D]):
         progress: Callable[[Progress], object] | None = None,
     ) -> Progress:
         """Patch all matching documents; see `patch` and `rewrite`."""
-        run = self._bulk(where, name)
+        run = self._bulk(where, name, patch=self._codec.patch(patch))
         return run_bulk(
             self._db, run, lambda old: self._codec.patched(self._handle, old, patch), progress
         )
@@ -215,7 +216,7 @@ class Collection(_Documents[D]):
         """Delete all matching documents; see `rewrite`."""
         if where is None:
             raise InvalidError("`where` must not be None; to delete all, use `drop_collection`")
-        return run_bulk(self._db, self._bulk(where, name), None, progress)
+        return run_bulk(self._db, self._bulk(where, name, is_deletion=True), None, progress)
 
     def rewrite(
         self,
@@ -232,13 +233,15 @@ class Collection(_Documents[D]):
         run again after a conflict. An error stops it, with a note that names the document.
 
         With a `name`, any process continues where the last run of that name has stopped, and does
-        nothing once it is finished. It must have the same `where`.
+        nothing once it is finished. It must have the same `where` and patch.
         """
         run = self._bulk(where, name)
         return run_bulk(self._db, run, lambda old: self._codec.rewritten(old, function), progress)
 
-    def _bulk(self, where: Where, name: str | None) -> _native.BulkRun:
-        return self._handle.bulk(self._query(where), name)
+    def _bulk(
+        self, where: Where, name: str | None, patch: object = None, is_deletion: bool = False
+    ) -> _native.BulkRun:
+        return self._handle.bulk(self._query(where), name, patch, is_deletion)
 
     def set_schema(self, schema: dict[str, Any] | None) -> None:
         """Set or remove the JSON Schema. Existing documents are checked at their next write."""

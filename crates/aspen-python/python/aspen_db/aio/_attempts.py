@@ -9,8 +9,13 @@ from aspen_db._types import T
 from aspen_db.aio._calls import current_task, finished, wait
 
 
-async def transact(db: _native.Database, body: Callable[[_native.Transaction], Awaitable[T]]) -> T:
-    with closing(_native.Attempts(db)) as attempts:
+async def transact(
+    db: _native.Database,
+    body: Callable[[_native.Transaction], Awaitable[T]],
+    *,
+    is_one_write: bool = False,
+) -> T:
+    with closing(_native.Attempts(db, is_one_write)) as attempts:
         tx = await wait(attempts.next(commit=False))
         while tx:
             try:

@@ -139,7 +139,7 @@ class Database:
         return await wait(self._handle.expire(key, None))
 
     async def compare_and_swap(self, key: Data, expected: Data, value: Data) -> bool:
-        """Set a key only if its value is `expected`. Return whether it was set."""
+        """Set a key only if its value is `expected`, keeping its TTL. Return whether it was set."""
         return await wait(self._handle.compare_and_swap(key, expected, value))
 
     async def add(self, key: Data, delta: int = 1) -> int:

@@ -179,16 +179,21 @@ class Collection(_Documents[D]):
     async def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:
         """Let `change` modify a document. Return the result, or None if it does not exist.
 
-        `change` runs again after a conflict. With a model, it may return a changed copy instead.
+        `change` may run more than once, and cannot use the database. With a model, it may return a
+        changed copy instead.
         """
-        return await transact(self._db, lambda tx: self._within(tx).update(id, change))
+        return await transact(
+            self._db, lambda tx: self._within(tx).update(id, change), is_one_write=True
+        )
 
     async def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
         """Change some fields of a document. Return the result, or None if it does not exist.
 
         A dict is a JSON Merge Patch, in which None removes a field. A list is a JSON Patch.
         """
-        return await transact(self._db, lambda tx: self._within(tx).patch(id, patch))
+        return await transact(
+            self._db, lambda tx: self._within(tx).patch(id, patch), is_one_write=True
+        )
 
     async def update_where(
         self,
@@ -199,7 +204,7 @@ class Collection(_Documents[D]):
         progress: Callable[[Progress], object] | None = None,
     ) -> Progress:
         """Patch all matching documents; see `patch` and `rewrite`."""
-        run = self._bulk(where, name)
+        run = self._bulk(where, name, patch=self._codec.patch(patch))
         return await run_bulk(
             self._db, run, lambda old: self._codec.patched(self._handle, old, patch), progress
         )
@@ -214,7 +219,7 @@ class Collection(_Documents[D]):
         """Delete all matching documents; see `rewrite`."""
         if where is None:
             raise InvalidError("`where` must not be None; to delete all, use `drop_collection`")
-        return await run_bulk(self._db, self._bulk(where, name), None, progress)
+        return await run_bulk(self._db, self._bulk(where, name, is_deletion=True), None, progress)
 
     async def rewrite(
         self,
@@ -231,15 +236,17 @@ class Collection(_Documents[D]):
         run again after a conflict. An error stops it, with a note that names the document.
 
         With a `name`, any process continues where the last run of that name has stopped, and does
-        nothing once it is finished. It must have the same `where`.
+        nothing once it is finished. It must have the same `where` and patch.
         """
         run = self._bulk(where, name)
         return await run_bulk(
             self._db, run, lambda old: self._codec.rewritten(old, function), progress
         )
 
-    def _bulk(self, where: Where, name: str | None) -> _native.BulkRun:
-        return self._handle.bulk(self._query(where), name)
+    def _bulk(
+        self, where: Where, name: str | None, patch: object = None, is_deletion: bool = False
+    ) -> _native.BulkRun:
+        return self._handle.bulk(self._query(where), name, patch, is_deletion)
 
     async def set_schema(self, schema: dict[str, Any] | None) -> None:
         """Set or remove the JSON Schema. Existing documents are checked at their next write."""

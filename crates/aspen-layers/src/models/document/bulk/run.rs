@@ -190,7 +190,7 @@ impl BulkRun {
             tx.set(key, Value::new(tuple::pack(&(VERSION, last, end))?)?)?;
         }
         if let Some(key) = self.key("filter")? {
-            tx.set(key, self.filter_hash()?)?;
+            tx.set(key, self.fingerprint()?)?;
         }
         Ok(())
     }
@@ -226,8 +226,9 @@ impl BulkRun {
         BulkError { cause, document, progress: self.progress() }
     }
 
-    fn filter_hash(&self) -> Result<Value, DocumentError> {
-        let hash = seahash::hash(self.change.filter.to_string().as_bytes());
+    fn fingerprint(&self) -> Result<Value, DocumentError> {
+        let BulkChange { filter, action, .. } = &self.change;
+        let hash = seahash::hash(format!("{filter}{action}").as_bytes());
         Ok(Value::new(tuple::pack(&(hash,))?)?)
     }
 
@@ -244,10 +245,12 @@ impl BulkRun {
         let keys = Vec::from_iter(self.key("change")?.into_iter().chain(self.key("filter")?));
         let Some(name) = &self.change.name else { return Ok(None) };
         let [Some(stored), filter] = &tx.get_many(&keys).await?[..] else { return Ok(None) };
-        if filter.as_ref().is_some_and(|filter| self.filter_hash().as_ref() != Ok(filter)) {
+        if filter.as_ref().is_some_and(|filter| self.fingerprint().as_ref() != Ok(filter)) {
             return Err(InvalidRequest::new(format!(
-                "the change {name:?} was begun with another filter, and would skip the documents that it has passed; give this one another name"
-            )).into());
+                "the change {name:?} was begun with another filter or patch, and would skip the \
+                 documents that it has passed; give this one another name"
+            ))
+            .into());
         }
         match tuple::unpack(stored.as_bytes()) {
             Ok((VERSION, last, end)) => Ok(Some(Checkpoint { last, end })),

@@ -36,6 +36,11 @@ pub(super) async fn settle<C: Codec>(
             distrust(access);
             widened = Some(access.clone());
         }
+        // Sorting all matches finds those that do not compare, which a limit would hide.
+        if access.order.fields > 0 && mixes_sorts(collection, view, reader, access, index).await? {
+            access.order = IndexOrder::default();
+            widened = Some(access.clone());
+        }
     }
     if let Some(access) = widened {
         // Its entries are no longer in the order of their keys.
@@ -47,6 +52,30 @@ pub(super) async fn settle<C: Codec>(
     }
     plan.choice.sorts |= plan.choice.access.order().fields < plan.query.order.len();
     Ok(())
+}
+
+/// Returns whether the first column that is not fixed has values without an order between them.
+async fn mixes_sorts<C: Codec>(
+    collection: &Collection<C>,
+    view: &dyn FieldView<C>,
+    reader: &Reader,
+    access: &IndexAccess,
+    index: &IndexDefinition<C>,
+) -> Result<bool, QueryError> {
+    let column = index.columns().get(access.fixed);
+    let Some([unexpected, expected]) = column.and_then(|it| view.unordered_sorts(&it.path)) else {
+        return Ok(false);
+    };
+    let ranges_of = |test| {
+        let mut doubts = vec![Doubt::default(); access.fixed];
+        doubts.push(Doubt { tests: vec![test], is_total: false });
+        doubtful_ranges(access, &doubts)
+    };
+    if !has_entry(collection, reader, access, &ranges_of(unexpected)?).await? {
+        return Ok(false);
+    }
+    view.swap_unordered_sorts();
+    has_entry(collection, reader, access, &ranges_of(expected)?).await
 }
 
 /// Returns the order that the widened ranges still provide, as when a filter selects a field's
