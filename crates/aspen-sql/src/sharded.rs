@@ -9,6 +9,7 @@
 mod cache;
 mod cursor;
 mod history;
+mod home_shard;
 mod inline;
 mod kept;
 mod minimum;
@@ -32,6 +33,7 @@ use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use aspen_core::access::KeySet;
 use aspen_core::{
     KeyRange, KeyValue, ReadError, ReadRequest, Revision, ScanPage, ScanRequest, ShardId, SqlError,
     SqlReply, SqlRequest,
@@ -66,9 +68,12 @@ pub trait QueriedShards: Send + Sync + 'static {
     /// Every shard that may own a key of a range, in ascending order.
     fn owners(&self, range: &KeyRange) -> Vec<ShardId>;
 
-    /// The keys that the views of keys show.
-    fn visible(&self) -> KeyRange {
-        KeyRange::all()
+    /// The part of a range that the views of keys show.
+    ///
+    /// # Errors
+    /// If they must not be asked for that range.
+    fn visible(&self, range: &KeyRange) -> Result<KeyRange, SqlError> {
+        Ok(range.clone())
     }
 
     /// The newest revision of each owner of a range. Together they are one consistent state of
@@ -85,6 +90,17 @@ pub trait QueriedShards: Send + Sync + 'static {
         _: ShardId,
     ) -> Result<BTreeMap<ShardId, Revision>, ReadError> {
         self.snapshot(&KeyRange::all()).await
+    }
+
+    /// Like [`QueriedShards::snapshot_of_shard`], if `keys` were then still as at `since`.
+    #[doc(hidden)]
+    async fn snapshot_if_unchanged(
+        &self,
+        _: ShardId,
+        _keys: &KeySet,
+        _since: &BTreeMap<ShardId, Revision>,
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, ReadError> {
+        Ok(None)
     }
 
     /// Reads a page of one shard.

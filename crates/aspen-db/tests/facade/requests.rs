@@ -167,6 +167,32 @@ async fn what_is_cached_follows_the_changes_of_another_client() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_kept_statement_follows_its_namespace_and_its_tables_name() -> Result<()> {
+    for shards in [1, 4] {
+        let cluster = TestCluster::start_with_shards(1, shards).await?;
+        let db = cluster.connect().await?;
+        let (a, b) = (db.namespace("a/")?, db.namespace("b/")?);
+        let ids =
+            async |tenant: &Aspen| tenant.sql("SELECT id FROM users").await?.deserialize::<u32>();
+        for (tenant, id) in [(&a, 1), (&b, 2)] {
+            tenant.collection("users").await?.insert(&user(id)).await?;
+        }
+        for (tenant, id) in [(&a, 1), (&a, 1), (&b, 2), (&b, 2), (&a, 1), (&a, 1)] {
+            assert_eq!(ids(tenant).await?, [id]);
+        }
+        a.collection("users").await?.insert(&user(3)).await?;
+        assert_eq!(ids(&a).await?, [1, 3]);
+        a.drop_collection("users").await?;
+        a.collection("users").await?.insert(&user(4)).await?;
+        assert_eq!((ids(&a).await?, ids(&a).await?), (vec![4], vec![4]));
+        a.table::<u8, u8>("users").put(&1, &1).await?;
+        assert!(ids(&a).await.unwrap_err().to_string().contains("ambiguous table name"));
+        cluster.shutdown().await;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pointer_leads_to_no_key_outside_a_scope() -> Result<()> {
     let cluster = TestCluster::start(1).await?;
     let admin = cluster.connect().await?;

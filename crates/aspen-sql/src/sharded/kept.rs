@@ -1,10 +1,12 @@
 //! Connections that are kept, each with the compiled statement of one query.
 //!
 //! Invariant: a statement runs again only on tables that have the shapes it was compiled for. Each
-//! run opens its tables in its own snapshot and compares them, so no metadata is ever stale.
+//! run checks in its own snapshot that their metadata is the same, and otherwise opens them again.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use aspen_core::{GroupId, Revision, ShardId};
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::named::KeptTable;
@@ -27,6 +29,16 @@ pub(super) struct KeptConnection {
     pub(super) session: Slot<QuerySession>,
     pub(super) tables: Vec<KeptTable>,
     pub(super) length: RunLength,
+    pub(super) origin: Origin,
+}
+
+/// Where and when a connection's tables were opened.
+#[derive(Clone)]
+pub(super) struct Origin {
+    /// The namespace, and the only shard that the statement was to read.
+    pub(super) place: (Bytes, Option<GroupId>),
+    /// The snapshot in which their metadata was read last.
+    pub(super) revisions: BTreeMap<ShardId, Revision>,
 }
 
 /// How long a query's last run was.
@@ -50,10 +62,13 @@ impl std::fmt::Debug for KeptConnections {
 }
 
 impl KeptConnections {
-    pub(super) fn take(&self, query: &str, settings: (bool, Pushdown)) -> Option<KeptConnection> {
+    pub(super) fn take(
+        &self,
+        query: &str,
+        test: impl Fn(&KeptConnection) -> bool,
+    ) -> Option<KeptConnection> {
         let mut all = self.0.lock();
-        let place =
-            all.iter().rposition(|kept| kept.query == query && kept.settings == settings)?;
+        let place = all.iter().rposition(|kept| kept.query == query && test(kept))?;
         all.remove(place)
     }
 

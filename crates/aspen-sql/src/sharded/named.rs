@@ -10,6 +10,7 @@ mod join_index;
 mod keyed_rows;
 mod merged_entries;
 mod open_table;
+mod opened;
 mod order;
 mod ordered_search;
 mod partial_search;
@@ -26,7 +27,7 @@ use aspen_core::{Consistency, Key, KeyRange, KeyValue, ScanRequest, SqlError, Sq
 use futures_util::future::try_join_all;
 
 pub(super) use self::resolve::NamedTables;
-pub(super) use self::reuse::KeptTable;
+pub(super) use self::reuse::{KeptTable, Metadata};
 use super::pages::READ_AHEAD_BYTES;
 use super::session::{Failure, QuerySession};
 use super::shard_sql::in_shard;

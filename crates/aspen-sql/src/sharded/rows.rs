@@ -53,7 +53,10 @@ impl Rows {
         plan: TablePlan,
         wanted: Wanted,
     ) -> Result<Self, Failure> {
-        let range = wanted.range.intersection(&session.shards.visible());
+        let range = match table {
+            Table::KvState => wanted.range.clone(),
+            _ => session.shards.visible(&wanted.range)?,
+        };
         if range.is_empty() {
             return Ok(Self::Counted(0));
         }

@@ -1,5 +1,6 @@
 //! State that the tables of one query share: the shards, their revisions, and the first failure.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -185,6 +186,11 @@ impl QuerySession {
     pub(super) fn all_revisions(&self) -> Result<Vec<Revision>, SqlError> {
         let owners = self.revisions(&KeyRange::all()).map_err(|failure| self.abort(failure))?;
         Ok(owners.into_iter().map(|(_, revision)| revision).collect())
+    }
+
+    /// Returns the revisions of the snapshot, if it has been taken.
+    pub(super) fn snapshot_revisions(&self) -> BTreeMap<ShardId, Revision> {
+        self.snapshot.get().map(|cut| cut.unchecked_revisions().clone()).unwrap_or_default()
     }
 
     /// Returns the revision that a reply names.

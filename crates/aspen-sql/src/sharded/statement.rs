@@ -10,8 +10,9 @@ use super::super::errors::store_error;
 use super::super::permits::closed;
 use super::super::run::{GuardedConnection, NextRow, compile};
 use super::super::stop::StopSignal;
-use super::kept::{KeptConnections, RunLength};
-use super::named::{NamedTables, OpenNamed};
+use super::kept::{KeptConnection, KeptConnections, Origin, RunLength};
+use super::named::{Metadata, NamedTables, OpenNamed};
+use super::pushdown::Pushdown;
 use super::session::{QuerySession, Scope};
 use super::slot::Slot;
 use super::streaming::PageCaller;
@@ -61,6 +62,8 @@ pub(super) struct StatementRun<'a> {
     /// The request for the current page. A run on its caller's thread has none.
     pub(super) caller: Option<PageCaller>,
     has_paused: bool,
+    /// A connection whose metadata was unchanged in the snapshot of the next attempt.
+    pub(super) confirmed: Option<KeptConnection>,
 }
 
 impl<'a> StatementRun<'a> {
@@ -69,7 +72,22 @@ impl<'a> StatementRun<'a> {
         kept: &'a KeptConnections,
         caller: Option<PageCaller>,
     ) -> Self {
-        Self { statement, kept, caller, has_paused: false }
+        Self { statement, kept, caller, has_paused: false, confirmed: None }
+    }
+
+    fn take_kept(&mut self, settings: (bool, Pushdown)) -> Option<(KeptConnection, Metadata)> {
+        if let Some(kept) = self.confirmed.take().filter(|kept| kept.settings == settings) {
+            return Some((kept, Metadata::Confirmed));
+        }
+        let SqlStatement { request, namespace, group, .. } = self.statement;
+        let kept = self.kept.take(&request.query, |kept| kept.settings == settings)?;
+        let is_own = kept.origin.place == (namespace.clone(), *group);
+        Some((kept, if is_own { Metadata::Unchecked } else { Metadata::Foreign }))
+    }
+
+    fn origin(&self, session: &QuerySession) -> Origin {
+        let place = (self.statement.namespace.clone(), self.statement.group);
+        Origin { place, revisions: session.snapshot_revisions() }
     }
 
     /// Sends every page but the last, and returns that.
@@ -93,9 +111,12 @@ impl<'a> StatementRun<'a> {
         let added = position.as_ref().map_or(&[][..], |position| &position.added_columns[..]);
         let mut tables = NamedTables::new(session, has_shard_column, &request.query, text);
         let settings = (has_shard_column, session.pushdown);
-        let kept = added.is_empty().then(|| self.kept.take(&request.query, settings)).flatten();
-        let was_slow = kept.as_ref().is_some_and(|kept| kept.length == RunLength::AlwaysLong);
-        let mut reused = kept.map(|kept| tables.reuse(kept, open)).transpose()?.flatten();
+        let kept = added.is_empty().then(|| self.take_kept(settings)).flatten();
+        let was_slow = kept.as_ref().is_some_and(|(kept, _)| kept.length == RunLength::AlwaysLong);
+        let confirmed = kept.as_ref().filter(|(_, metadata)| *metadata == Metadata::Confirmed);
+        let origin = confirmed.map(|(kept, _)| kept.origin.clone());
+        let reuse = |(kept, metadata)| tables.reuse(kept, metadata, open);
+        let mut reused = kept.map(reuse).transpose()?.flatten();
         if reused.is_none() {
             tables.resolve(open, added)?;
         }
@@ -121,10 +142,9 @@ impl<'a> StatementRun<'a> {
                 _ => RunLength::Long,
             };
             if is_compiled && rewritten.is_none() {
-                tables
-                    .into_kept(connection, length)
-                    .into_iter()
-                    .for_each(|it| self.kept.insert(it));
+                let origin = origin.unwrap_or_else(|| self.origin(session));
+                let kept = tables.into_kept(connection, length, origin);
+                kept.into_iter().for_each(|it| self.kept.insert(it));
             }
             return last;
         }

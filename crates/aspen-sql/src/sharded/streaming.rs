@@ -91,6 +91,8 @@ impl ShardedSql {
         {
             return Ok(page);
         }
+        let (home, mut confirmed) = self.snapshot_of_home(&*shards, statement).await.unzip();
+        snapshot = snapshot.or(home);
         let kept = self.kept.0.clone();
         let signal = StopSignal::after(Duration::from_millis(statement.request.timeout_ms));
         let (stop, mut owned) = (signal.0.clone(), statement.clone());
@@ -102,6 +104,7 @@ impl ShardedSql {
             let mut run = StatementRun::new(&owned, &kept, Some(caller));
             let attempt = |session: &Arc<QuerySession>, has_shard_column| {
                 snapshot.take().into_iter().for_each(|snapshot| session.read_at(snapshot));
+                run.confirmed = confirmed.take();
                 run.attempt(session, has_shard_column, &open)
             };
             let last = super::run(&shards, &owned.request, &stop, Scope::FirstRange, attempt);

@@ -62,6 +62,24 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         self.revisions(&KeyRange::all(), &[shard], &Revisions::new()).await
     }
 
+    /// Like [`Self::snapshot_of_shard`], if `keys` were then still as at the revisions `since`. It
+    /// takes no locks, however busy the shard is.
+    ///
+    /// # Errors
+    /// Fails like a read, also if `since` has been compacted.
+    #[doc(hidden)]
+    pub async fn snapshot_if_unchanged(
+        &self,
+        shard: ShardId,
+        keys: &KeySet,
+        since: &Revisions,
+    ) -> Result<Option<Revisions>, ReadError> {
+        // In this order, the keys were unchanged at the instant of the shard's state.
+        let revisions = self.snapshot_of_shard(shard).await?;
+        let is_unchanged = self.is_one_state(keys, since).await;
+        Ok(is_unchanged.map_err(WriteError::into_read_error)?.then_some(revisions))
+    }
+
     /// Returns whether `keys` are unchanged since the revisions `at`, which are then one state.
     ///
     /// It waits for all shards, so that a snapshot takes no locks while one of them is unavailable

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use aspen_client::txn::CrossShardStore;
 use aspen_client::{Client, ShardClient};
+use aspen_core::access::KeySet;
 use aspen_core::request::RequestError;
 use aspen_core::request::sql::{SqlPage, SqlStatement};
 use aspen_core::{
@@ -128,9 +129,9 @@ impl AllShardsSql {
         if let Some(page) = self.sql.resume(statement).await? {
             return Ok(page);
         }
-        let namespace = Namespace::new(statement.namespace.clone())?;
         let revisions = statement.position.as_ref().map(|position| position.revisions.clone());
         let shards = self.shards(statement, revisions).await?;
+        let namespace = shards.namespace.clone();
         let (names, is_whole) =
             (ShardedSql::names_in(&statement.request.query), shards.only.is_none());
         let page = self.sql.start(shards, statement, move |name, read| {
@@ -170,7 +171,7 @@ impl AllShardsSql {
             _ => None,
         };
         let mut shards = ClientShards::new(self.client.sharded().await?);
-        shards.visible = KeyRange::prefix(statement.namespace.clone());
+        shards.namespace = Namespace::new(statement.namespace.clone())?;
         if let Some(group) = one_of_several {
             let has_group =
                 |id: &ShardId| shards.shard(*id).is_ok_and(|shard| shard.group() == group);
@@ -273,8 +274,7 @@ struct ClientShards {
     revisions: Option<BTreeMap<ShardId, Revision>>,
     /// The shard to read, if not all.
     only: Option<ShardId>,
-    /// The keys of the query's namespace.
-    visible: KeyRange,
+    namespace: Namespace,
 }
 
 impl ClientShards {
@@ -284,7 +284,7 @@ impl ClientShards {
             whole: CrossShardStore::over(sharded),
             revisions: None,
             only: None,
-            visible: KeyRange::all(),
+            namespace: Namespace::default(),
         }
     }
 
@@ -303,8 +303,10 @@ impl QueriedShards for ClientShards {
         self.whole.shards().map_or_else(|| vec![ShardId::new(0)], |shards| shards.owners(range))
     }
 
-    fn visible(&self) -> KeyRange {
-        self.visible.clone()
+    fn visible(&self, range: &KeyRange) -> Result<KeyRange, SqlError> {
+        let range = range.intersection(&KeyRange::prefix(self.namespace.join("")));
+        self.namespace.refuse_neighbors(&range)?;
+        Ok(range)
     }
 
     async fn snapshot(&self, range: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, ReadError> {
@@ -335,6 +337,15 @@ impl QueriedShards for ClientShards {
             Some(revisions) => Ok(revisions.clone()),
             None => self.whole.snapshot_of_shard(shard).await,
         }
+    }
+
+    async fn snapshot_if_unchanged(
+        &self,
+        shard: ShardId,
+        keys: &KeySet,
+        since: &BTreeMap<ShardId, Revision>,
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, ReadError> {
+        self.whole.snapshot_if_unchanged(shard, keys, since).await
     }
 
     async fn scan(&self, shard: ShardId, request: ScanRequest) -> Result<ScanPage, ReadError> {

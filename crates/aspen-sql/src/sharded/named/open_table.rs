@@ -16,11 +16,12 @@ use super::super::text::{QueryText, type_flags};
 use super::cursor::NamedSearch;
 use super::index_search::IndexUsage;
 use super::join_index::JoinIndex;
-use super::{NamedTable, read};
+use super::opened::Opened;
+use super::read;
 
 pub(super) struct OpenTable {
     pub(super) name: String,
-    pub(super) rows: Box<dyn NamedTable>,
+    pub(super) rows: Arc<Opened>,
     pub(super) session: Arc<QuerySession>,
     pub(super) text: Arc<QueryText>,
     listed: Vec<(String, &'static str)>,
@@ -31,7 +32,7 @@ pub(super) struct OpenTable {
     /// The type flags of the values that were read from each column.
     pub(super) types: Vec<AtomicU8>,
     pub(super) indexes: Vec<(String, Vec<usize>)>,
-    /// See [`NamedTable::stored_id_columns`].
+    /// See [`super::NamedTable::stored_id_columns`].
     stored_ids: Vec<usize>,
     pub(super) index_usage: Mutex<IndexUsage>,
     pub(super) work: Mutex<TableWork>,
@@ -54,7 +55,7 @@ pub(super) struct TableWork {
 impl OpenTable {
     pub(super) fn new(
         name: String,
-        rows: Box<dyn NamedTable>,
+        rows: Arc<Opened>,
         session: Arc<QuerySession>,
         text: Arc<QueryText>,
     ) -> Arc<Self> {

@@ -19,6 +19,7 @@ use super::super::slot::Slot;
 use super::super::text::QueryText;
 use super::index_search::IndexUsage;
 use super::open_table::OpenTable;
+use super::opened::Opened;
 use super::{OpenNamed, ambiguities, read, table};
 use crate::errors::store_error;
 use crate::run::{CompileError, compile};
@@ -100,11 +101,13 @@ impl<'a> NamedTables<'a> {
         open: OpenNamed<'_>,
         name: &str,
     ) -> Result<Option<Arc<OpenTable>>, SqlError> {
-        let session = self.session;
-        session.all_revisions()?;
-        let rows = open(name, &|range, limit| read(session, range, limit))?;
-        Ok(rows
-            .map(|rows| OpenTable::new(name.to_owned(), rows, session.clone(), self.text.clone())))
+        self.session.all_revisions()?;
+        let rows = Opened::new(open, name, &|range, limit| read(self.session, range, limit))?;
+        Ok(rows.map(|rows| self.table_of(name, rows)))
+    }
+
+    pub(super) fn table_of(&self, name: &str, rows: Arc<Opened>) -> Arc<OpenTable> {
+        OpenTable::new(name.to_owned(), rows, self.session.clone(), self.text.clone())
     }
 
     /// Gives a table in a subquery the fields that SQLite has found in an outer table instead.

@@ -1,11 +1,14 @@
 //! Attaches a query's tables to a kept connection, and detaches them afterwards.
 
-use aspen_core::SqlError;
+use std::sync::Arc;
 
-use super::super::kept::{KeptConnection, RunLength};
+use aspen_core::{KeyRange, SqlError};
+
+use super::super::kept::{KeptConnection, Origin, RunLength};
 use super::super::slot::Slot;
 use super::open_table::OpenTable;
-use super::{NamedTables, OpenNamed};
+use super::opened::Opened;
+use super::{NamedTables, OpenNamed, read};
 use crate::run::GuardedConnection;
 
 /// A run is short if it reads and returns no more rows than this.
@@ -16,8 +19,27 @@ pub(in super::super) struct KeptTable {
     name: String,
     slot: Slot<OpenTable>,
     shape: TableShape,
+    opened: Option<Arc<Opened>>,
     /// See [`super::open_table::TableWork`]. It is found while the query is compiled.
     helpful: Vec<usize>,
+}
+
+impl KeptTable {
+    /// Returns the ranges of its rows and of its metadata, if it need not be opened again.
+    pub(in super::super) fn ranges(&self) -> Option<[Vec<KeyRange>; 2]> {
+        let opened = self.opened.as_ref().filter(|it| !it.is_sampled())?;
+        Some([opened.ranges(), opened.metadata().collect()])
+    }
+}
+
+/// What is known of the tables that a connection has kept.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in super::super) enum Metadata {
+    /// They are those of another namespace or shard.
+    Foreign,
+    Unchecked,
+    /// It was unchanged when the session's snapshot was taken.
+    Confirmed,
 }
 
 /// All that compiling a query asks of a table.
@@ -45,14 +67,21 @@ impl NamedTables<'_> {
     pub(in super::super) fn reuse(
         &mut self,
         kept: KeptConnection,
+        metadata: Metadata,
         open: OpenNamed<'_>,
     ) -> Result<Option<GuardedConnection>, SqlError> {
         let mut list = Vec::new();
         for known in &kept.tables {
-            match self.open_table(open, &known.name)? {
-                Some(table) if TableShape::of(&table) == known.shape => list.push(table),
-                _ => return Ok(None),
-            }
+            let table = match &known.opened {
+                Some(opened) if self.is_current(opened, metadata)? => {
+                    Some(self.table_of(&known.name, opened.clone()))
+                }
+                _ => self
+                    .open_table(open, &known.name)?
+                    .filter(|it| TableShape::of(it) == known.shape),
+            };
+            let Some(table) = table else { return Ok(None) };
+            list.push(table);
         }
         kept.session.set(Some(self.session));
         (self.slots, self.list) = ((kept.session, Vec::new()), list);
@@ -62,6 +91,14 @@ impl NamedTables<'_> {
             self.slots.1.push(known.slot);
         }
         Ok(Some(kept.connection))
+    }
+
+    fn is_current(&self, opened: &Opened, metadata: Metadata) -> Result<bool, SqlError> {
+        if metadata != Metadata::Unchecked {
+            return Ok(metadata == Metadata::Confirmed);
+        }
+        self.session.all_revisions()?;
+        opened.is_current(&|range, limit| read(self.session, range, limit))
     }
 
     /// Returns whether the query has read and `returned` few rows.
@@ -75,6 +112,7 @@ impl NamedTables<'_> {
         self,
         connection: GuardedConnection,
         length: RunLength,
+        origin: Origin,
     ) -> Option<KeptConnection> {
         let may_claim_names =
             self.text.shares_names && self.list.iter().any(|it| it.rows.is_sampled());
@@ -86,7 +124,9 @@ impl NamedTables<'_> {
             slot.set(None);
             let (name, helpful) =
                 (table.name.clone(), std::mem::take(&mut table.work.lock().helpful));
-            KeptTable { name, slot, shape: TableShape::of(table), helpful }
+            let shape = TableShape::of(table);
+            let opened = table.rows.may_be_kept(shape.columns.len()).then(|| table.rows.clone());
+            KeptTable { name, slot, shape, opened, helpful }
         });
         let (query, settings) =
             (self.query.to_owned(), (self.has_shard_column, self.session.pushdown));
@@ -97,6 +137,7 @@ impl NamedTables<'_> {
             session,
             tables: tables.collect(),
             length,
+            origin,
         })
     }
 }
