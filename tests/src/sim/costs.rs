@@ -47,9 +47,20 @@ impl Costs {
         in_cluster(nodes, shards, async |cluster| of_writes(&cluster.client(0), keys).await)
     }
 
-    /// Measures a cluster that goes from one shard to one for each node: the resize for each key,
-    /// then a write, then an idle second.
-    pub fn measure_growth(nodes: u16) -> [Self; 3] {
+    /// Measures a cluster with a shard for each node: a write of one key, a write of two, and an
+    /// idle second of one node.
+    pub fn measure_size(nodes: u16) -> [Self; 3] {
+        in_cluster(nodes.into(), nodes, async |cluster| {
+            // Leaders spread out.
+            sleep(IDLE).await;
+            let client = cluster.client(0);
+            let (one, two) = (of_writes(&client, 1).await, of_writes(&client, 2).await);
+            [one, two, idle_second().await.per(nodes.into())]
+        })
+    }
+
+    /// Measures what each key costs when a cluster goes from one shard to one for each node.
+    pub fn measure_growth(nodes: u16) -> Self {
         in_cluster(nodes.into(), 1, async |cluster| {
             let client = cluster.admin(0);
             load(&client).await;
@@ -60,10 +71,7 @@ impl Costs {
                 let is_done = |cluster: &SimCluster| cluster.shards().len() == usize::from(nodes);
                 assert!(cluster.wait_for(REST * 60, is_done).await, "{}", cluster.describe());
             });
-            let resize = resize.await.per(MOVED_KEYS as f64);
-            // Leaders spread out.
-            sleep(IDLE).await;
-            [resize, of_writes(&client, 1).await, idle_second().await]
+            resize.await.per(MOVED_KEYS as f64)
         })
     }
 

@@ -19,12 +19,25 @@ fn slow_a_write_costs_the_same_in_a_cluster_of_any_size() {
 }
 
 /// `ASPEN_SIM_NODES` names other sizes, separated by commas.
+fn sizes() -> Vec<u16> {
+    let sizes = std::env::var("ASPEN_SIM_NODES").unwrap_or_else(|_| "3,10".to_owned());
+    sizes.split(',').map(|nodes| nodes.parse().unwrap()).collect()
+}
+
+#[test]
+fn slow_traffic_does_not_grow_with_the_cluster() {
+    for nodes in sizes() {
+        let [one, two, idle] = Costs::measure_size(nodes);
+        println!("{nodes} nodes: one key {one:.2?}, two keys {two:.2?}, idle node {idle:.1?}");
+        assert!(one.messages < 2.2 && two.messages < 4.0 * 2.2, "{one:?}, {two:?}");
+    }
+}
+
 #[test]
 fn slow_a_resize_sends_each_key_once_to_each_replica() {
-    let sizes = std::env::var("ASPEN_SIM_NODES").unwrap_or_else(|_| "3,10".to_owned());
-    for nodes in sizes.split(',').map(|nodes| nodes.parse().unwrap()) {
-        let [moved, write, idle] = Costs::measure_growth(nodes);
-        println!("{nodes} nodes: moved key {moved:.3?}, write {write:.2?}, idle second {idle:.0?}");
+    for nodes in sizes() {
+        let moved = Costs::measure_growth(nodes);
+        println!("{nodes} nodes: moved key {moved:.3?}");
         // A key with its value has 272 bytes. The coordinator may hold one of the three replicas.
         assert!(moved.bytes > 2.0 * 272.0 && moved.bytes < 4.0 * 272.0, "{moved:?}");
     }

@@ -48,6 +48,11 @@ impl ClientOptions {
         Self { warm_up: self.warm_up.or(Some(seconds)), ..self }
     }
 
+    /// Replaces the processes, and the connections of each.
+    pub(super) fn spread(self, processes: u32, connections: u32) -> Self {
+        Self { processes: Some(processes), connections: Some(connections), ..self }
+    }
+
     /// Returns the time that `--warm-up` adds to a driver's time limit.
     pub(super) fn extra_time(self) -> Duration {
         Duration::from_secs(self.warm_up.unwrap_or(0))
@@ -63,6 +68,11 @@ impl ClientOptions {
             | Measurement::LongScan => (false, false),
             Measurement::Clients(workload) => (true, workload.picks_keys()),
             Measurement::Etcd(..) => (true, false),
+            Measurement::Scaling if self.processes.or(self.connections).is_some() => {
+                return Err(Failure::new(
+                    "--processes and --connections do not apply to `scaling`",
+                ));
+            }
             Measurement::Scaling | Measurement::Sustained => (true, true),
         };
         if !has_clients && !self.flags().is_empty() {

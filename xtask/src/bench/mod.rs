@@ -4,7 +4,6 @@ mod alone;
 mod aspen;
 mod catch_up;
 mod client_options;
-mod cpu_quota;
 mod etcd;
 mod free_port;
 mod gateway;
@@ -105,7 +104,6 @@ pub(crate) struct BenchArguments {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     #[arg(default_value_if("guard", IsPresent, "5"))]
     #[arg(default_value_if("workload", "sustained", "30"))]
-    #[arg(default_value_if("workload", "scaling", "30"))]
     seconds: u64,
     /// How often each row is measured. The table shows medians, and the range of the ratios.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]

@@ -1,11 +1,11 @@
-//! Scaling from 3 to 12 nodes, each with the same CPU quota.
+//! Scaling from 3 to 12 nodes, projected from the CPU time of the busiest node.
 //!
 //! The control is four independent clusters of three nodes, which scale linearly by construction.
-//! If they do not serve about four times as much as one of them, the machine was the limit.
+//! All nodes share this machine, so the rates say nothing. But with a machine for each node, the
+//! busiest one would limit the rate, if CPU time did.
 
 use super::aspen::LOADERS;
-use super::cpu_quota::CpuQuota;
-use super::processor::wait_until_quiet;
+use super::processor::{Meter, wait_until_quiet};
 use super::row::{Row, median};
 use super::subject::{Subject, System};
 use super::workload::Workload;
@@ -13,104 +13,100 @@ use super::{BenchRun, Load, table};
 use crate::cluster::Hosts;
 use crate::failure::{Failure, Outcome};
 use serde::Serialize;
-use std::ops::RangeInclusive;
-
-const WORKLOADS: [Workload; 3] = [Workload::Put, Workload::TxnTransfer, Workload::IndexedPut];
+use std::time::{Duration, Instant};
 
 const SMALL_NODES: u64 = 3;
 const LARGE_NODES: u64 = 12;
 
-/// Each driver connects to all nodes of its cluster. With as many drivers in every cluster, a
-/// connection carries as many requests in the control as in the large one.
-const DRIVERS_PER_CLUSTER: u64 = 4;
-const CLIENTS_PER_NODE: u64 = 64;
-const WARM_UP_SECONDS: u64 = 5;
-
-/// The share of the machine that 12 nodes get. The rest is for the drivers.
-const NODES_SHARE: f64 = 0.6;
+/// Long enough for the clients to open their connections.
+const WARM_UP_SECONDS: u64 = 8;
 const NODE_MEMORY_BYTES: usize = 512 << 20;
 
-/// The control's throughput relative to one of its clusters, in a valid run.
-const LINEAR: RangeInclusive<f64> = 3.6..=4.4;
+/// How the clients of one process, of which there is one for three nodes, reach the cluster.
+#[derive(Clone, Copy)]
+struct Clients {
+    name: &'static str,
+    count: u32,
+    connections: u32,
+}
 
-const COUNTERS: [&str; 4] = [
+const SHARED: Clients = Clients { name: "shared", count: 192, connections: 1 };
+/// As worker processes have them.
+const UNSHARED: Clients = Clients { name: "unshared", count: 48, connections: 48 };
+
+const CASES: [(Workload, Clients); 4] = [
+    (Workload::Put, SHARED),
+    (Workload::Put, UNSHARED),
+    (Workload::TxnTransfer, SHARED),
+    (Workload::TxnTransfer, UNSHARED),
+];
+
+/// The first one tells when placement has finished. The others are the table's last columns.
+const COUNTERS: [&str; 5] = [
     "aspen_raft_leader_changes_total",
+    "aspen_net_batches_in_total",
     "aspen_log_entries_total",
     "aspen_log_sync_duration_seconds_count",
     "aspen_net_datagrams_out_total",
 ];
 
-const HEAD: [&str; 8] = [
+const HEAD: [&str; 11] = [
     "workload",
+    "connections",
     "nodes",
-    "valid runs",
-    "op/s",
     "of control",
+    "busiest us/op",
+    "all us/op",
+    "exchanges/op",
     "entries/op",
     "syncs/op",
     "datagrams/op",
+    "errors",
 ];
 
-/// One workload on one set-up.
+/// What an operation costs in one set-up.
 #[derive(Clone, Default, Serialize)]
-struct Throughput {
+struct Cost {
     workload: String,
+    connections: &'static str,
     clusters: usize,
-    nodes: usize,
-    cores_per_node: f64,
-    ops_per_s: f64,
+    busiest_us: f64,
+    /// This and the counts are summed over all nodes.
+    all_us: f64,
+    counts: [f64; COUNTERS.len()],
     errors: u64,
-    leader_changes: u64,
-    /// These three are summed over all nodes.
-    entries_per_op: f64,
-    syncs_per_op: f64,
-    datagrams_per_op: f64,
 }
 
-/// One small cluster, the control, and the large cluster.
-type Setups = [Throughput; 3];
+/// The control and the large cluster.
+type Pair = [Cost; 2];
 
 struct Scaling<'a> {
     run: &'a BenchRun,
     load: Load,
     hosts: Hosts,
-    quotas: Vec<CpuQuota>,
-    cores_per_node: f64,
 }
 
-/// Measures every workload on new clusters in each run, and prints the table.
+/// Measures every case on new clusters in each run, and prints the table.
 pub(super) fn measure(run: &BenchRun, load: Load, runs: u16) -> Outcome {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let scaling = Scaling {
         run,
         load: Load { client_options: load.client_options.with_warm_up(WARM_UP_SECONDS), ..load },
         hosts: Hosts { memory_bytes: Some(NODE_MEMORY_BYTES), ..Hosts::default() },
-        quotas: (0..LARGE_NODES).map(CpuQuota::create).collect::<Outcome<_>>()?,
-        cores_per_node: cores as f64 * NODES_SHARE / LARGE_NODES as f64,
     };
-    let mut results = WORKLOADS.map(|_| Vec::<Setups>::new());
+    let mut results = CASES.map(|_| Vec::<Pair>::new());
     for _ in 0..runs {
-        let (small, mut controls) = (scaling.start(SMALL_NODES)?, Vec::new());
-        for workload in WORKLOADS {
-            controls
-                .push((scaling.drive(&small[..1], workload)?, scaling.drive(&small, workload)?));
-        }
-        drop(small);
-        let large = scaling.start(LARGE_NODES)?;
-        for (index, (one, control)) in controls.into_iter().enumerate() {
-            results[index].push([one, control, scaling.drive(&large, WORKLOADS[index])?]);
-        }
+        let pairs =
+            scaling.all_cases(SMALL_NODES)?.into_iter().zip(scaling.all_cases(LARGE_NODES)?);
+        results.iter_mut().zip(pairs).for_each(|(runs, pair)| runs.push(pair.into()));
     }
     let lines: Vec<_> = results.iter().flat_map(|runs| cells(runs)).collect();
     println!("{}", table::render(HEAD, &lines));
-    println!("Each node had {:.2} cores.", scaling.cores_per_node);
-    println!("A valid run has no error, no election, and a control of {LINEAR:?} times 3 nodes.");
     Ok(())
 }
 
 impl Scaling<'_> {
     /// Starts 12 nodes as clusters of this size, each with its share of the keys.
-    fn start(&self, nodes: u64) -> Outcome<Vec<Subject<'_>>> {
+    fn all_cases(&self, nodes: u64) -> Outcome<Vec<Cost>> {
         let keys = (self.load.keys * nodes).div_ceil(LARGE_NODES);
         let load = Load { nodes, shards: Some(nodes as u16), keys, ..self.load };
         let mut clusters = Vec::new();
@@ -120,63 +116,74 @@ impl Scaling<'_> {
             cluster.drive("load", LOADERS)?;
             clusters.push(cluster);
         }
-        let pids = clusters.iter().flat_map(Subject::pids);
-        self.quotas.iter().zip(pids).try_for_each(|(quota, pid)| quota.add(pid))?;
-        Ok(clusters)
+        CASES.iter().map(|(workload, clients)| self.drive(&clusters, *workload, *clients)).collect()
     }
 
-    fn limit(&self, cores: Option<f64>) -> Outcome {
-        self.quotas.iter().try_for_each(|quota| quota.limit(cores))
-    }
-
-    /// Waits for earlier flushes, and for placement to spread the leaders. Returns the counters.
-    fn settle(&self, clusters: &[Subject<'_>], pids: &[u32]) -> Outcome<[u64; COUNTERS.len()]> {
+    /// Waits for earlier flushes, and for placement to spread the leaders.
+    fn settle(&self, clusters: &[Subject<'_>], pids: &[u32]) -> Outcome {
         let mut last = counters(clusters)?;
         for _ in 0..LARGE_NODES {
             wait_until_quiet(pids, &self.run.interrupt)?;
             let [elections, ..] = std::mem::replace(&mut last, counters(clusters)?);
             if last[0] == elections {
-                return Ok(last);
+                return Ok(());
             }
         }
         Err(Failure::new("the leaders of an idle cluster keep changing"))
     }
 
-    /// Runs a workload on all of these clusters at once, under the quotas.
-    fn drive(&self, clusters: &[Subject<'_>], workload: Workload) -> Outcome<Throughput> {
+    /// Runs a workload on all of these clusters at once.
+    fn drive(
+        &self,
+        clusters: &[Subject<'_>],
+        workload: Workload,
+        clients: Clients,
+    ) -> Outcome<Cost> {
         let pids: Vec<u32> = clusters.iter().flat_map(Subject::pids).collect();
-        let (before, workload) = (self.settle(clusters, &pids)?, workload.to_string());
-        let clients = (pids.len() / clusters.len()) as u64 * CLIENTS_PER_NODE / DRIVERS_PER_CLUSTER;
-        let drive = |cluster: &Subject<'_>| Row::parse(&cluster.drive(&workload, clients)?);
-        self.limit(Some(self.cores_per_node))?;
-        let rows: Outcome<Vec<Row>> = std::thread::scope(|scope| {
-            let targets =
-                clusters.iter().cycle().take(clusters.len() * DRIVERS_PER_CLUSTER as usize);
-            let drivers: Vec<_> =
-                targets.map(|cluster| scope.spawn(move || drive(cluster))).collect();
+        self.settle(clusters, &pids)?;
+        let (workload, processes) =
+            (workload.to_string(), (LARGE_NODES / SMALL_NODES) as u32 / clusters.len() as u32);
+        let options = self.load.client_options.spread(processes, clients.connections);
+        let count = u64::from(processes * clients.count);
+        let drive = |it: &Subject<'_>| Row::parse(&it.drive_with(&workload, count, options)?);
+        let (rows, rates) = std::thread::scope(|scope| {
+            let drivers = Vec::from_iter(clusters.iter().map(|it| scope.spawn(move || drive(it))));
+            let rates = self.rates_after_warm_up(clusters, &pids);
             let panicked = |_| Err(Failure::new("a driver's thread panicked"));
-            drivers.into_iter().map(|driver| driver.join().unwrap_or_else(panicked)).collect()
+            let rows = drivers.into_iter().map(|driver| driver.join().unwrap_or_else(panicked));
+            (rows.collect::<Outcome<Vec<Row>>>(), rates)
         });
-        self.limit(None)?;
-        let (rows, after) = (rows?, counters(clusters)?);
-        let [leader_changes, entries, syncs, datagrams] =
-            std::array::from_fn(|index| after[index].saturating_sub(before[index]));
+        let (rows, (cores, counts)) = (rows?, rates?);
         let ops_per_s: f64 = rows.iter().map(|row| row.ops_per_s).sum();
-        // The counters include the warm-up.
-        let per_op = |count: u64| count as f64 / (ops_per_s * self.load.duration().as_secs_f64());
-        let measured = Throughput {
+        let cost = Cost {
             workload,
+            connections: clients.name,
             clusters: clusters.len(),
-            nodes: pids.len(),
-            cores_per_node: self.cores_per_node,
-            ops_per_s,
+            busiest_us: cores.iter().copied().fold(0.0, f64::max) * 1e6 / ops_per_s,
+            all_us: cores.iter().sum::<f64>() * 1e6 / ops_per_s,
+            counts: counts.map(|per_s| per_s / ops_per_s),
             errors: rows.iter().map(|row| row.errors).sum(),
-            leader_changes,
-            entries_per_op: per_op(entries),
-            syncs_per_op: per_op(syncs),
-            datagrams_per_op: per_op(datagrams),
         };
-        self.run.report.write(&measured).map(|()| measured)
+        self.run.report.write(&cost).map(|()| cost)
+    }
+
+    /// Returns the cores that each node uses, and how fast the counters rise.
+    fn rates_after_warm_up(
+        &self,
+        clusters: &[Subject<'_>],
+        pids: &[u32],
+    ) -> Outcome<(Vec<f64>, [f64; COUNTERS.len()])> {
+        // Reading the counters takes a while, and the last reading must still be under load.
+        let window = Duration::from_secs(self.load.seconds).mul_f64(0.7);
+        std::thread::sleep(self.load.client_options.extra_time());
+        let (began, before) = (Instant::now(), counters(clusters)?);
+        let meters = Vec::from_iter(pids.chunks(1).map(Meter::start));
+        std::thread::sleep(window);
+        let cores = meters.iter().map(Meter::cores).collect::<Option<_>>();
+        let cores =
+            cores.ok_or_else(|| Failure::new("cannot read a node's CPU time from /proc"))?;
+        let (seconds, after) = (began.elapsed().as_secs_f64(), counters(clusters)?);
+        Ok((cores, std::array::from_fn(|at| after[at].saturating_sub(before[at]) as f64 / seconds)))
     }
 }
 
@@ -187,30 +194,26 @@ fn counters(clusters: &[Subject<'_>]) -> Outcome<[u64; COUNTERS.len()]> {
     })
 }
 
-fn is_valid(setups: &Setups) -> bool {
-    let [one, control, _] = setups;
-    LINEAR.contains(&(control.ops_per_s / one.ops_per_s))
-        && setups.iter().all(|setup| setup.errors == 0 && setup.leader_changes == 0)
-}
-
-/// Formats the medians of one workload's valid runs, with a line for each set-up.
-fn cells(runs: &[Setups]) -> [[String; HEAD.len()]; 3] {
-    let valid = runs.iter().filter(|setups| is_valid(setups));
-    std::array::from_fn(|index| {
-        let figure = |decimals: usize, of: fn(&Throughput) -> f64| {
-            let median = median(valid.clone().map(|setups| Some(of(&setups[index]))));
+/// Formats the medians of one case, with a line for each set-up.
+fn cells(runs: &[Pair]) -> [[String; HEAD.len()]; 2] {
+    std::array::from_fn(|side| {
+        let figure = |decimals: usize, of: fn(&Cost) -> f64| {
+            let median = median(runs.iter().map(|pair| Some(of(&pair[side]))));
             median.map_or_else(|| "-".to_owned(), |median| format!("{median:.decimals$}"))
         };
-        let of_control = |setups: &Setups| Some(setups[index].ops_per_s / setups[1].ops_per_s);
+        let of_control = |pair: &Pair| Some(pair[0].busiest_us / pair[side].busiest_us);
         [
-            runs[0][index].workload.clone(),
-            ["3", "4 x 3", "12"][index].to_owned(),
-            format!("{} of {}", valid.clone().count(), runs.len()),
-            figure(0, |setup| setup.ops_per_s),
-            table::ratios(valid.clone().map(of_control)),
-            figure(2, |setup| setup.entries_per_op),
-            figure(2, |setup| setup.syncs_per_op),
-            figure(2, |setup| setup.datagrams_per_op),
+            runs[0][side].workload.clone(),
+            runs[0][side].connections.to_owned(),
+            ["4 x 3", "12"][side].to_owned(),
+            table::ratios(runs.iter().map(of_control)),
+            figure(1, |cost| cost.busiest_us),
+            figure(0, |cost| cost.all_us),
+            figure(2, |cost| cost.counts[1]),
+            figure(2, |cost| cost.counts[2]),
+            figure(2, |cost| cost.counts[3]),
+            figure(2, |cost| cost.counts[4]),
+            runs.iter().map(|pair| pair[side].errors).sum::<u64>().to_string(),
         ]
     })
 }
@@ -220,13 +223,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_with_an_election_or_a_control_that_is_not_linear_are_left_out() {
-        let run = |rates: [f64; 3], leader_changes| {
-            rates.map(|ops_per_s| Throughput { ops_per_s, leader_changes, ..Throughput::default() })
-        };
-        let runs =
-            [run([10.0, 40.0, 36.0], 0), run([10.0, 30.0, 60.0], 0), run([10.0, 40.0, 9.0], 1)];
-        assert_eq!(cells(&runs)[2][1..5], ["12", "1 of 3", "36", "0.90"]);
-        assert_eq!(cells(&runs[1..])[2][2..5], ["0 of 2", "-", "-"]);
+    fn a_busier_node_projects_a_lower_rate() {
+        let pair = [8.0, 10.0].map(|busiest_us| Cost { busiest_us, ..Cost::default() });
+        assert_eq!(cells(&[pair])[1][2..5], ["12", "0.80", "10.0"]);
     }
 }

@@ -1,6 +1,7 @@
 //! A cluster of Aspen or etcd that is measured alone, and observed through its nodes' metrics.
 
 use super::aspen::bench;
+use super::client_options::ClientOptions;
 use super::free_port::free_ports;
 use super::peer::Cluster;
 use super::scratch::Scratch;
@@ -103,8 +104,19 @@ impl<'a> Subject<'a> {
 
     /// Runs a workload and returns the driver's output.
     pub(super) fn drive(&self, workload: &str, clients: u64) -> Outcome<String> {
+        self.drive_with(workload, clients, self.load.client_options)
+    }
+
+    /// Like [`Subject::drive`], with other options for the clients.
+    pub(super) fn drive_with(
+        &self,
+        workload: &str,
+        clients: u64,
+        client_options: ClientOptions,
+    ) -> Outcome<String> {
         self.run.interrupt.check()?;
-        let (load, limit) = (self.load, TASK_WITHIN + self.load.duration());
+        let load = Load { client_options, ..self.load };
+        let limit = TASK_WITHIN + load.duration();
         let mut endpoints = match &self.servers {
             Servers::Aspen(_, client) if self.system == System::Aspen => {
                 return bench(client, workload, clients, load, limit);

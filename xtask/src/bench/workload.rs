@@ -60,7 +60,7 @@ impl ValueEnum for Measurement {
     fn to_possible_value(&self) -> Option<PossibleValue> {
         let restart =
             "Load a million keys on one node, kill it, and measure the time until it serves again";
-        let scaling = "Compare 12 nodes with four clusters of 3, at equal CPU quotas (needs root)";
+        let scaling = "Compare the busiest node of 12 with that of four clusters of 3";
         let transfer = "Time a snapshot transfer and a backup of --keys keys on three nodes";
         let long_scan = "Compare a scan of all keys over --shards (default: 16) and over one shard";
         let sustained = "Load the keys and run --windows, with memory, disk use and leader changes";
