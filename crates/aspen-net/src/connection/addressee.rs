@@ -26,9 +26,13 @@ pub(crate) fn alpn(node: EndpointId) -> Vec<u8> {
 ///
 /// iroh's default depends on features that any crate of a program can enable. With its post-quantum
 /// key exchange the hello takes two packets, and no node would answer.
+///
+/// If both sides offer P-384, rustls insists on it, which costs a round trip and much CPU time. So
+/// it is offered only for the sake of a relay's HTTPS server, which shares these algorithms.
 #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
-pub(crate) fn crypto_provider() -> Arc<CryptoProvider> {
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+pub(crate) fn crypto_provider(uses_relay: bool) -> Arc<CryptoProvider> {
+    let mut kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
+    kx_groups.extend(uses_relay.then_some(kx_group::SECP384R1));
     Arc::new(CryptoProvider { kx_groups, ..ring::default_provider() })
 }
 

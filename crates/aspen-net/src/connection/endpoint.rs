@@ -77,7 +77,7 @@ pub(crate) fn builder(
         None => RelayMode::Disabled,
     };
     let builder = Endpoint::builder(presets::Empty)
-        .crypto_provider(addressee::crypto_provider())
+        .crypto_provider(addressee::crypto_provider(matches!(reach, Reach::Relay { .. })))
         .relay_mode(relay)
         .dns_resolver(relay_dns::resolver())
         .ca_tls_config(roots.clone())
