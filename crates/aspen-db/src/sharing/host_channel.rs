@@ -104,9 +104,11 @@ impl Channel for HostChannel {
         self.local().as_ref()?.read_now(group, request)
     }
 
-    /// A shared directory is a cluster of one.
-    async fn await_more_members(&self, _peer: &PeerAddress, _known: usize) {
-        std::future::pending().await
+    async fn monitor(&self, peer: &PeerAddress, witness: &PeerAddress) {
+        let link = self.remote.borrow().clone();
+        if let Ok(link) = link {
+            link.channel.monitor(link.address(peer), link.address(witness)).await;
+        }
     }
 
     async fn close(&self) {
