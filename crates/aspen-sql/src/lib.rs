@@ -12,6 +12,7 @@ mod permits;
 mod run;
 mod sharded;
 mod stop;
+mod sums;
 mod temporary_files;
 mod views;
 #[doc(hidden)]

@@ -17,7 +17,7 @@ use super::heap::CountedHeap;
 use super::stop::StopSignal;
 use super::temporary_files::CountingThread;
 use super::views::Views;
-use super::{math, percentile};
+use super::{math, percentile, sums};
 
 /// How long a text, blob or row may become while a query computes, in bytes: enough for any entry
 /// with its counters, and for a `group_concat` of that size. A function over one value cannot be
@@ -179,6 +179,7 @@ pub fn configure(connection: &Connection) -> rusqlite::Result<()> {
         connection.set_limit(limit, i32::try_from(max).unwrap_or(i32::MAX))?;
     }
     math::register(connection)?;
+    sums::register(connection)?;
     percentile::register(connection)
 }
 

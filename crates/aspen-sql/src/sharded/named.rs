@@ -3,6 +3,7 @@
 //! SQLite reports the names that it cannot resolve, so no SQL is parsed here.
 
 mod ambiguities;
+pub(super) mod compared_paths;
 mod conditions;
 mod cursor;
 mod index_search;

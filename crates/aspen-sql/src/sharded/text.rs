@@ -11,6 +11,7 @@ use rusqlite::types::ValueRef;
 use super::super::math::Number;
 use super::super::run::value_ref;
 use super::ShardedSql;
+use super::named::compared_paths::ComparedPath;
 use super::named::sorted_terms::SortedTerms;
 
 /// The flags that describe the types of some values.
@@ -24,6 +25,8 @@ pub(super) const SQLITE_TIME: u8 = 16;
 pub(super) const DECIMAL_TEXT: u8 = 32;
 /// Text that starts with a letter.
 pub(super) const WORD: u8 = 64;
+/// Text that is no number.
+pub(super) const NO_NUMBER: u8 = 128;
 
 const LONG_SYMBOLS: [&str; 10] = ["->>", "->", "||", "<<", ">>", "<=", ">=", "<>", "!=", "=="];
 
@@ -47,13 +50,13 @@ pub(super) fn type_flags(value: ValueRef<'_>) -> u8 {
         }
         ValueRef::Text([_, _, _, _, b'-', _, _, b'-', _, _, between, _, _, b':', ..]) => {
             match between {
-                b'T' => TEXT | ISO_TIME,
-                b' ' => TEXT | SQLITE_TIME,
-                _ => TEXT,
+                b'T' => TEXT | NO_NUMBER | ISO_TIME,
+                b' ' => TEXT | NO_NUMBER | SQLITE_TIME,
+                _ => TEXT | NO_NUMBER,
             }
         }
-        ValueRef::Text([first, ..]) if first.is_ascii_alphabetic() => TEXT | WORD,
-        ValueRef::Text(_) => TEXT,
+        ValueRef::Text([first, ..]) if first.is_ascii_alphabetic() => TEXT | NO_NUMBER | WORD,
+        ValueRef::Text(_) => TEXT | NO_NUMBER,
         ValueRef::Null | ValueRef::Blob(_) => 0,
     }
 }
@@ -99,6 +102,7 @@ pub(super) struct QueryText {
     /// Whether a subquery or a natural join lets one name belong to several tables.
     pub(super) shares_names: bool,
     pub(super) sorted: SortedTerms,
+    pub(super) paths: Vec<ComparedPath>,
 }
 
 impl ShardedSql {
@@ -113,30 +117,10 @@ impl ShardedSql {
 impl QueryText {
     pub(super) fn new(query: &str, parameters: &SqlParameters) -> Self {
         let tokens = tokenize(query, parameters);
-        let mut comparisons = BTreeSet::new();
-        let mut add = |one: &SqlToken, other: &SqlToken, is_ordering| {
-            for (left, right) in [(one.clone(), other.clone()), (other.clone(), one.clone())] {
-                comparisons.insert(SimpleComparison { left, right, is_ordering });
-            }
-        };
-        let mut is_in_using = false;
-        for (place, token) in tokens.iter().enumerate() {
-            is_in_using = token.is(&["USING"]) || is_in_using && !token.is(&[")"]);
-            let is_ordering = token.is(&["<", "<=", ">", ">=", "BETWEEN"]);
-            let (before, after) = (&tokens[..place], &tokens[place + 1..]);
-            let is_case =
-                token.is(&["WHEN"]) && matches!(before, [.., word, _] if word.is(&["CASE"]));
-            if is_in_using {
-                add(token, token, false);
-            } else if (is_ordering || is_case || token.is(&["=", "==", "!=", "<>", "IN", "IS"]))
-                && let Some((left, right)) = operands(before, after)
-            {
-                add(left, right, is_ordering);
-            }
-        }
+        let comparisons = comparisons(&tokens);
         let scopes = tokens.iter().filter(|token| token.is(&["SELECT", "NATURAL"])).count();
-        let sorted = SortedTerms::of(query);
-        Self { names: names(&tokens), tokens, comparisons, shares_names: scopes > 1, sorted }
+        let (sorted, paths) = (SortedTerms::of(query), compared_paths(query, parameters));
+        Self { names: names(&tokens), tokens, comparisons, shares_names: scopes > 1, sorted, paths }
     }
 
     /// Returns the comparisons, with `column` in place of each `alias` that `is_alias` accepts and
@@ -236,6 +220,42 @@ impl QueryText {
             !is_ordering && matches!(right, SqlToken::Parameter(_)) && left.is(&[column])
         })
     }
+}
+
+fn comparisons(tokens: &[SqlToken]) -> BTreeSet<SimpleComparison> {
+    let mut comparisons = BTreeSet::new();
+    let mut add = |one: &SqlToken, other: &SqlToken, is_ordering| {
+        for (left, right) in [(one.clone(), other.clone()), (other.clone(), one.clone())] {
+            comparisons.insert(SimpleComparison { left, right, is_ordering });
+        }
+    };
+    let mut is_in_using = false;
+    for (place, token) in tokens.iter().enumerate() {
+        is_in_using = token.is(&["USING"]) || is_in_using && !token.is(&[")"]);
+        let is_ordering = token.is(&["<", "<=", ">", ">=", "BETWEEN"]);
+        let (before, after) = (&tokens[..place], &tokens[place + 1..]);
+        let is_case = token.is(&["WHEN"]) && matches!(before, [.., word, _] if word.is(&["CASE"]));
+        if is_in_using {
+            add(token, token, false);
+        } else if (is_ordering || is_case || token.is(&["=", "==", "!=", "<>", "IN", "IS"]))
+            && let Some((left, right)) = operands(before, after)
+        {
+            add(left, right, is_ordering);
+        }
+    }
+    comparisons
+}
+
+/// Finds the comparisons of a query in which each term with a JSON path is a single name.
+fn compared_paths(query: &str, parameters: &SqlParameters) -> Vec<ComparedPath> {
+    let Some((query, terms)) = ComparedPath::with_names(query) else { return Vec::new() };
+    let of_comparison = |SimpleComparison { left, right, is_ordering }| match (left, right) {
+        (SqlToken::Name(name, _), SqlToken::Literal(flags) | SqlToken::Parameter(flags)) => {
+            ComparedPath::new(terms.get(&name)?, flags, is_ordering)
+        }
+        _ => None,
+    };
+    comparisons(&tokenize(&query, parameters)).into_iter().filter_map(of_comparison).collect()
 }
 
 /// Refuses an order between a key's value and a number, which SQLite would compare as text.

@@ -44,6 +44,49 @@ async fn comparing_text_with_a_number_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_value_in_json_is_checked_like_a_column() {
+    let db = open(1).await;
+    let document = json!({"zip": "01", "at": {"zip": 1, "codes": ["7"]}});
+    collection(&db, "a", Placement::Global, [(1, document)]).await;
+    for (condition, is_refused) in [
+        ("doc ->> 'zip' >= 11", true),
+        ("11 < a.doc ->> '$.zip'", true),
+        ("json_extract(at, '$.zip') = '1'", true),
+        ("doc -> 'at' ->> 'zip' = '1'", true),
+        ("doc -> 'at' ->> 'zip' = 1", false),
+        ("at ->> '$.codes[0]' IN (7, 8)", true),
+        ("doc ->> '$.at.zip' >= 1 AND doc ->> 'zip' = '01'", false),
+        ("CAST(doc ->> 'zip' AS INT) = 1 AND doc ->> 'absent' IS NULL", false),
+    ] {
+        let refusal = is_refused.then_some("but the query compares it with");
+        check(&db, &format!("SELECT 1 FROM a WHERE {condition}"), refusal).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_word_among_numbers_is_not_aggregated() {
+    let db = open(1).await;
+    let rows = [(1, json!({"n": 5, "w": "a"})), (2, json!({"n": "n/a", "w": "b"}))];
+    let created = collection(&db, "a", Placement::Global, rows).await;
+    for is_indexed in [false, true] {
+        if is_indexed {
+            let index = aspen_db::document::DocumentIndex::new("n").field("n");
+            created.add_index(index).await.unwrap();
+        }
+        for (query, is_refused) in [
+            ("max(n) FROM a", true),
+            ("avg(a.n) FROM a", true),
+            ("sum(x) FROM (SELECT doc ->> 'n' AS x FROM a)", true),
+            ("min(n), max(w), count(n) FROM a", false),
+            ("sum(n) FROM a WHERE n != 'n/a'", false),
+            ("max(n) FROM a WHERE typeof(n) != 'text'", false),
+        ] {
+            check(&db, &format!("SELECT {query}"), is_refused.then_some("no number")).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_name_with_two_meanings_is_refused() {
     let db = open(1).await;
     let document = json!({"Name": 1, "name": 2, "_id": "k", "n": 3});

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use aspen_core::SqlValue;
 
 use super::super::text::{
-    DECIMAL_TEXT, ISO_TIME, NUMBER, NUMERIC_TEXT, QueryText, SQLITE_TIME, SimpleComparison,
-    SqlToken, TEXT, WORD, is_one_of, type_flags,
+    DECIMAL_TEXT, ISO_TIME, NO_NUMBER, NUMBER, NUMERIC_TEXT, QueryText, SQLITE_TIME,
+    SimpleComparison, SqlToken, TEXT, WORD, is_one_of, type_flags,
 };
 use super::ValueRange;
 use super::open_table::OpenTable;
@@ -53,7 +53,11 @@ pub(super) fn find(tables: &[Arc<OpenTable>], text: &QueryText) -> Option<String
     if text.names.iter().any(|name| is_one_of(name, &["typeof", "json_type"])) {
         return None;
     }
-    if let Some(found) = tables.iter().find_map(|table| sorted_as_text(table, text)) {
+    let of_values = |table: &Arc<OpenTable>| {
+        let sorted = sorted_as_text(table, text).or_else(|| word_as_maximum(table, text));
+        sorted.or_else(|| table.path_mismatch.get().cloned())
+    };
+    if let Some(found) = tables.iter().find_map(of_values) {
         return Some(found);
     }
     let names =
@@ -86,6 +90,30 @@ fn sorted_as_text(table: &OpenTable, text: &QueryText) -> Option<String> {
             && !text.defines(name)
     })?;
     Some(decimals_as_text(&table.name, &name))
+}
+
+/// Refuses a maximum of numbers that meets a word, which is above every number.
+fn word_as_maximum(table: &OpenTable, text: &QueryText) -> Option<String> {
+    let has_text = |types: &AtomicU8| types.load(Ordering::Relaxed) & NO_NUMBER != 0;
+    if text.sorted.maximized.is_empty() || !table.types.iter().any(has_text) {
+        return None;
+    }
+    let mut columns = table.columns().into_iter().zip(&table.types).enumerate();
+    let (_, ((name, _), _)) = columns.find(|(at, ((name, _), types))| {
+        let is_numeric = types.load(Ordering::Relaxed) & NUMBER != 0
+            || table.rows.has_kind_at(name) && table.rows.collation(*at).is_none();
+        has_text(types)
+            && is_numeric
+            && text.sorted.maximized.contains(&name.to_lowercase())
+            // Such a comparison may leave the text out.
+            && !text.comparisons.iter().any(|it| it.left.is(&[name]))
+            && !text.defines(name)
+    })?;
+    Some(format!(
+        "column `{name}` of `{}` holds text that is no number, which would be its \
+         maximum; add WHERE typeof(\"{name}\") != 'text' to leave it out",
+        table.name
+    ))
 }
 
 fn decimals_as_text(table: &str, name: &str) -> String {
@@ -147,7 +175,7 @@ pub(super) fn mismatched_values((low, high): &ValueRange) -> Option<ValueRange> 
 }
 
 /// Nobody expects a word to equal a number, but it is also greater than every number.
-fn text_types(is_ordering: bool) -> u8 {
+pub(super) fn text_types(is_ordering: bool) -> u8 {
     if is_ordering { TEXT } else { NUMERIC_TEXT }
 }
 
@@ -198,14 +226,27 @@ fn mixed_types(
              compare it with a number instead"
         ));
     }
-    let ComparedColumn { table, name, has_text_affinity, .. } = column(&pair.left, text_types)?;
+    let ComparedColumn { table, name, has_text_affinity, types, .. } =
+        column(&pair.left, text_types)?;
     let is_converted = *has_text_affinity && !pair.is_ordering;
     (numbers.is_some() || is_constant(&pair.right, NUMBER) && !is_converted).then(|| {
         format!(
             "column `{name}` of `{table}` holds text, but the query compares it with a number; \
-             write CAST(\"{name}\" AS NUMERIC) to compare by value"
+             {}",
+            advice(&format!("\"{name}\""), *types)
         )
     })
+}
+
+/// Says how to compare a term that has these type flags with a number.
+pub(super) fn advice(term: &str, types: u8) -> String {
+    match types & NO_NUMBER {
+        0 => format!("write CAST({term} AS NUMERIC) to compare by value"),
+        _ => format!(
+            "add typeof({term}) != 'text' to leave the text out, or write CAST({term} AS NUMERIC), \
+             which reads a word as 0"
+        ),
+    }
 }
 
 impl ComparedColumn<'_> {

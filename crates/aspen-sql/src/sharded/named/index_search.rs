@@ -4,6 +4,7 @@
 //! statistics are needed. The keys are sorted, which gives the rows in the order of a scan.
 
 use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use aspen_core::{
@@ -202,7 +203,10 @@ pub(super) fn sample_other_types(
         }
         others.into_iter().map(move |other| (place, &columns[place], other))
     });
-    for (place, column, other) in others {
+    // The search for a maximum reads only the last value, and words sort after numbers.
+    let maximized = columns.get(wanted.len()).filter(|column| table.is_maximized(**column));
+    let numbers = maximized.map(|it| (wanted.len(), it, (Unbounded, Excluded("".into()))));
+    for (place, column, other) in others.chain(numbers) {
         if sampled.len() >= TYPE_SAMPLES_MAX {
             break;
         }

@@ -1,8 +1,8 @@
 //! The state that all cursors of a named table share.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aspen_core::request::sql::SQL_ADDED_COLUMNS_MAX;
@@ -31,6 +31,8 @@ pub(super) struct OpenTable {
     unlisted: Mutex<Vec<String>>,
     /// The type flags of the values that were read from each column.
     pub(super) types: Vec<AtomicU8>,
+    /// The first problem of a value that the query takes from JSON.
+    pub(super) path_mismatch: OnceLock<String>,
     pub(super) indexes: Vec<(String, Vec<usize>)>,
     /// See [`super::NamedTable::stored_id_columns`].
     stored_ids: Vec<usize>,
@@ -62,6 +64,7 @@ impl OpenTable {
         let listed = rows.columns();
         Arc::new(Self {
             types: (0..listed.len() + SQL_ADDED_COLUMNS_MAX).map(|_| AtomicU8::new(0)).collect(),
+            path_mismatch: OnceLock::new(),
             indexes: rows.indexes(),
             stored_ids: rows.stored_id_columns(),
             work: Mutex::default(),
@@ -120,6 +123,12 @@ impl OpenTable {
         slow.log(&self.name, &plan, &Vec::from_iter(helpful));
     }
 
+    pub(super) fn is_maximized(&self, column: usize) -> bool {
+        let maximized = &self.text.sorted.maximized;
+        let is_named = |(name, _): &(String, _)| maximized.contains(&name.to_lowercase());
+        !maximized.is_empty() && self.listed.get(column).is_some_and(is_named)
+    }
+
     pub(super) fn has_column(&self, name: &str) -> bool {
         self.listed.iter().any(|(listed, _)| listed.eq_ignore_ascii_case(name))
             || self.added.lock().iter().any(|added| added.eq_ignore_ascii_case(name))
@@ -135,6 +144,14 @@ impl OpenTable {
     pub(super) fn note_type(&self, column: usize, value: ValueRef<'_>) {
         if let Some(types) = self.types.get(column) {
             types.fetch_or(type_flags(value), Ordering::Relaxed);
+        }
+        for path in &self.text.paths {
+            if self.listed.get(column).is_some_and(|it| it.0.eq_ignore_ascii_case(&path.column))
+                && let Some(problem) =
+                    value.as_str().ok().and_then(|it| path.mismatch(&self.name, it))
+            {
+                self.path_mismatch.get_or_init(|| problem);
+            }
         }
     }
 

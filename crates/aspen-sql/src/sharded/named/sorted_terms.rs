@@ -33,21 +33,23 @@ const OPERATORS: [&str; 9] = ["+", "-", "*", "/", "||", "IS", "LIKE", "GLOB", "I
 pub(in crate::sharded) struct SortedTerms {
     /// The names that are whole terms of an `ORDER BY`, `min` or `max`, in lower case.
     pub(super) sorted: BTreeSet<String>,
+    /// The names that are the whole argument of `max`, in lower case.
+    pub(super) maximized: BTreeSet<String>,
     /// The names that are neither converted nor just shown, in lower case.
     pub(super) used: BTreeSet<String>,
     /// The same for JSON paths, without `$.`. Each is also listed with its column before it.
     pub(super) paths: BTreeSet<String>,
 }
 
-struct QueryTokens<'a>(Vec<&'a str>);
+pub(super) struct QueryTokens<'a>(pub(super) Vec<&'a str>);
 
 impl QueryTokens<'_> {
-    fn is(&self, at: usize, words: &[&str]) -> bool {
+    pub(super) fn is(&self, at: usize, words: &[&str]) -> bool {
         is_one_of(self.0.get(at).unwrap_or(&""), words)
     }
 
     /// Returns the place before a name and its table.
-    fn before(&self, name: usize) -> usize {
+    pub(super) fn before(&self, name: usize) -> usize {
         name.wrapping_sub(if self.is(name.wrapping_sub(1), &["."]) { 3 } else { 1 })
     }
 
@@ -72,7 +74,7 @@ impl QueryTokens<'_> {
     }
 
     /// For the text of a JSON path, returns the places before its term, of its column and after it.
-    fn path_at(&self, at: usize) -> Option<(usize, usize, usize)> {
+    pub(super) fn path_at(&self, at: usize) -> Option<(usize, usize, usize)> {
         let before = self.before(at - 2);
         let is_call = self.is(at - 1, &[","]) && self.is(before.wrapping_sub(1), &["json_extract"]);
         match () {
@@ -119,9 +121,11 @@ impl SortedTerms {
                 let path = token.trim_matches('\'').trim_start_matches("$.");
                 terms.paths.extend([path.to_owned(), format!("{name}.{path}")]);
             } else if is_name(token) && !tokens.is(before, &["AS"]) {
-                let is_extreme = tokens.is(before, &["("])
-                    && tokens.is(before.wrapping_sub(1), &["min", "max"])
-                    && tokens.is(after, &[")"]);
+                let is_argument = tokens.is(before, &["("]) && tokens.is(after, &[")"]);
+                let is_in =
+                    |function| is_argument && tokens.is(before.wrapping_sub(1), &[function]);
+                let is_extreme = is_in("min") || is_in("max");
+                terms.maximized.extend(is_in("max").then(|| name.to_lowercase()));
                 let is_ordered = order_depth == Some(depth)
                     && tokens.is(before, &["BY", ","])
                     && tokens.is(after, &TERM_ENDS);

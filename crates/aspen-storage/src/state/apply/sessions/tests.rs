@@ -306,7 +306,10 @@ fn totals_follow_every_change_and_are_never_taken_from_disk() {
         assert_eq!(Sessions::from(stored), tables.group().sessions);
     }
     let sessions = &tables.group().sessions;
-    assert_eq!(sessions.results(), sessions.values().map(|session| session.results.len()).sum());
+    assert_eq!(
+        sessions.results(),
+        sessions.values().map(|session| session.results.len()).sum::<usize>()
+    );
     assert!(sessions.results() > 13);
 }
 

@@ -1,0 +1,100 @@
+//! Finds text that a query takes from JSON and compares with a number, and the reverse.
+
+use std::collections::BTreeMap;
+
+use rusqlite::types::ValueRef;
+use serde_json::Value as Json;
+
+use super::super::text::{NUMBER, token_texts, type_flags};
+use super::ambiguities::{advice, text_types};
+use super::sorted_terms::QueryTokens;
+
+/// A column and a JSON path in it.
+pub(in crate::sharded) type PathTerm = (String, String);
+
+/// A term such as `doc ->> 'a.b'` that is compared with a constant.
+pub(in crate::sharded) struct ComparedPath {
+    pub(super) column: String,
+    path: String,
+    pointer: String,
+    /// The type flags of the values that SQLite would not compare by value.
+    refused: u8,
+    /// The last name of the path, as it begins a member of compact JSON.
+    member: String,
+}
+
+impl ComparedPath {
+    /// Replaces each term of a query by a name. Returns `None` if it has none.
+    pub(in crate::sharded) fn with_names(
+        query: &str,
+    ) -> Option<(String, BTreeMap<String, PathTerm>)> {
+        let tokens = QueryTokens(token_texts(query).into_iter().map(|(_, text)| text).collect());
+        let found = (2..tokens.0.len()).filter_map(|at| Some((at, tokens.path_at(at)?)));
+        let (mut named, mut terms, mut copied) = (String::new(), BTreeMap::new(), 0);
+        let is_arrow = |at| tokens.is(at, &["->", "->>"]);
+        for (at, (mut before, mut column, after)) in found {
+            if tokens.is(at - 1, &["->"]) || is_arrow(after) {
+                continue;
+            }
+            let mut steps = steps_of(tokens.0[at]);
+            while is_arrow(before) && before > 0 {
+                steps.insert_str(0, &steps_of(tokens.0[column]));
+                (column, before) = (before - 1, tokens.before(before - 1));
+            }
+            let Some(between) = tokens.0.get(copied..before.wrapping_add(1)) else { continue };
+            let name = format!("path${at}");
+            named += &format!("{} {name} ", between.join(" "));
+            let column = tokens.0[column].trim_matches(['"', '`', '[', ']']).to_owned();
+            terms.insert(name, (column, format!("${steps}")));
+            copied = after.min(tokens.0.len());
+        }
+        (!terms.is_empty()).then(|| (named + &tokens.0[copied..].join(" "), terms))
+    }
+
+    /// Describes a comparison with a constant that has these type flags.
+    pub(in crate::sharded) fn new(term: &PathTerm, flags: u8, is_ordering: bool) -> Option<Self> {
+        let (column, path) = term.clone();
+        let refused = match flags {
+            NUMBER => text_types(is_ordering),
+            _ => (flags & text_types(is_ordering) != 0).then_some(NUMBER)?,
+        };
+        let steps = path.get(1..)?.replace(['"', ']'], "").replace(['.', '['], "/");
+        let name = steps.rsplit('/').next().filter(|_| !path.ends_with(']'));
+        let member = name.map_or_default(|name| format!("\"{name}\":"));
+        Some(Self { column, path, pointer: steps, refused, member })
+    }
+
+    /// Returns the problem if the column's value has the wrong type at the path.
+    pub(super) fn mismatch(&self, table: &str, json: &str) -> Option<String> {
+        // Most rows have no member of that name and type, and need not be parsed.
+        let is_suspect = |(at, _): (usize, &str)| match json[at + self.member.len()..].trim_start()
+        {
+            value if self.refused == NUMBER => {
+                value.starts_with(|it| matches!(it, '-' | '0'..='9'))
+            }
+            value => value.starts_with('"'),
+        };
+        json.match_indices(&self.member).any(is_suspect).then_some(())?;
+        let flags = match serde_json::from_str::<Json>(json).ok()?.pointer(&self.pointer)? {
+            Json::Number(_) => NUMBER,
+            Json::String(text) => type_flags(ValueRef::Text(text.as_bytes())),
+            _ => 0,
+        };
+        (flags & self.refused != 0).then(|| {
+            let term = format!("{} ->> '{}'", self.column, self.path);
+            let (holds, other, advice) = match flags {
+                NUMBER => ("numbers", "text", "compare it with a number instead".to_owned()),
+                _ => ("text", "a number", advice(&term, flags)),
+            };
+            format!(
+                "{term} of `{table}` holds {holds}, but the query compares it with {other}; {advice}"
+            )
+        })
+    }
+}
+
+/// Returns the steps of a path in quotes, as they follow `$`.
+fn steps_of(literal: &str) -> String {
+    let path = literal.trim_matches('\'');
+    path.strip_prefix('$').map_or_else(|| format!(".{path}"), str::to_owned)
+}
