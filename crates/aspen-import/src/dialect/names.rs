@@ -8,8 +8,8 @@ use crate::reader::Row;
 
 /// Words that are much likelier to name a column than to be data.
 const COMMON_NAMES: &str = "address age amount category city code count country date description \
-    email enabled id item key label name price product quantity region sku status time title type value \
-    year zone";
+    email enabled id item key label name price product qty quantity region sku status stock time title \
+    type value year zone";
 
 /// Returns whether a cell looks like a number, an amount or a date.
 pub(crate) fn is_value(cell: &str) -> bool {
@@ -39,17 +39,26 @@ pub(super) fn is_plain_header(row: &Row, below: &[Row]) -> bool {
         && (last_words.any(is_common_name) || below.len() >= 5 && is_header(row, below))
 }
 
-/// Returns whether a row has no usual name, and a value of the same form as most cells below it.
+/// Returns whether a row has no usual name, and a cell that recurs twice in its column, or that has
+/// the same form as most cells below it.
 pub(super) fn is_record(row: &Row, below: &[Row]) -> bool {
     let is_like_below = |column: usize| {
         let own = form(row.cell(column));
         let alike = below.iter().filter(|row| form(row.cell(column)) == own);
         own.is_some() && 2 * alike.count() > below.len()
     };
+    let recurs = |column: usize| {
+        let own = row.cell(column);
+        // A header can be repeated as a whole, and a name such as `1` can equal a value by chance.
+        let is_record = |other: &&Row| !other.cells().eq(row.cells());
+        !own.is_empty()
+            && !is_value(own)
+            && below.iter().filter(is_record).filter(|it| it.cell(column) == own).count() > 1
+    };
     // pandas writes an empty name above the numbers of its rows.
     !row.cell(0).is_empty()
         && !row.cells().any(is_common_name)
-        && (0..row.width()).any(is_like_below)
+        && (0..row.width()).any(|column| is_like_below(column) || recurs(column))
 }
 
 fn is_common_name(cell: &str) -> bool {

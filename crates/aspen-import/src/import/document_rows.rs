@@ -69,7 +69,7 @@ impl DocumentRows {
             let single = if width == 1 { "; for one column, pass --separator none" } else { "" };
             return Err(format!("{cells} cells, but {width} named columns{single}; {WIDE_ROW}"));
         }
-        if width > 1 && row.cells().eq(header.cells()) {
+        if width > 1 && row.repeats(header.cells()) {
             return Err("the header is repeated (--skip-bad N skips such lines)".to_owned());
         }
         Ok(())
@@ -91,7 +91,7 @@ pub(crate) fn explain_column(error: ColumnError) -> String {
     let flags = match error.problem {
         ColumnProblem::DecimalMark => "--decimal-point, --decimal-comma".to_owned(),
         ColumnProblem::MissingValue => format!("--null {}", shell_word(&error.cell)),
-        ColumnProblem::DayNumber => type_flag(&error.column, "float"),
+        ColumnProblem::DayNumber | ColumnProblem::Version => type_flag(&error.column, "float"),
         _ => "a --type and a decimal mark that fit,".to_owned(),
     };
     format!("{error}; pass {flags} or {}", type_flag(&error.column, "text"))

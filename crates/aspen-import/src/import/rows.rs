@@ -142,7 +142,7 @@ impl RowConverter {
 
     /// Looks for the first row of another file, as `cat` leaves it when it joins exports.
     fn check_for_another_file(&self, row: &Row) -> Result<(), String> {
-        if row.cells().eq(self.columns.header.iter().map(String::as_str)) {
+        if row.repeats(self.columns.header.iter().map(String::as_str)) {
             return Err("the header is repeated (--skip-bad N skips such lines)".to_owned());
         }
         Ok(())

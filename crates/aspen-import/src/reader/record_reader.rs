@@ -173,8 +173,14 @@ impl<R: BufRead> RecordReader<R> {
     }
 
     fn next_line(&mut self) -> io::Result<Option<FoundRecord>> {
-        while let Some(line) = self.read_line()? {
+        while let Some(mut line) = self.read_line()? {
             self.count(&line);
+            // Joining files leaves their byte order marks at the starts of lines.
+            if let Some(text) = &mut line.text
+                && text.starts_with("\u{feff}{".as_bytes())
+            {
+                text.drain(..'\u{feff}'.len_utf8());
+            }
             if line.text.as_deref().is_none_or(|text| !text.trim_ascii().is_empty()) {
                 let first_line = self.lines;
                 let text = line.text.map(|text| self.whole_object(text)).transpose()?;

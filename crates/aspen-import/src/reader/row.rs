@@ -42,6 +42,17 @@ pub(crate) struct Row {
 }
 
 impl Row {
+    /// Returns whether it has exactly the names of a header, in any order and case.
+    pub(crate) fn repeats<'a>(&self, header: impl Iterator<Item = &'a str> + Clone) -> bool {
+        let has = |name: &str| self.cells().any(|cell| cell.eq_ignore_ascii_case(name));
+        // Numbers and single letters are names in some headers, and data in any order below them.
+        let is_worded = |name: &str| name.len() > 1 && name.contains(char::is_alphabetic);
+        self.cells().eq(header.clone())
+            || header.clone().all(has)
+                && header.clone().count() == self.len()
+                && header.filter(|name| is_worded(name)).count() > 1
+    }
+
     pub(super) fn new(text: String, ends: Vec<usize>) -> Self {
         Self { text, ends }
     }
@@ -88,7 +99,7 @@ impl Row {
     }
 
     /// The cells.
-    pub(crate) fn cells(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn cells(&self) -> impl Iterator<Item = &str> + Clone {
         (0..self.len()).map(|at| self.cell(at))
     }
 

@@ -37,6 +37,10 @@ async fn unambiguous_files_need_no_flag() {
         ("a,b,\n1,2, \n", json!([{"a": 1, "b": 2}])),
         ("a|b\n1|x, y\n", json!([{"a": 1, "b": "x, y"}])),
         ("v\n3.9\n3.10\n", json!([{"v": "3.9"}, {"v": "3.10"}])),
+        ("\u{feff}{\"a\":1}\n\u{feff}{\"a\":2}\n", json!([{"a": 1}, {"a": 2}])),
+        ("eurusd\n1.10\n1.11\n", json!([{"eurusd": 1.1}, {"eurusd": 1.11}])),
+        ("Python\n3.10\n3.11\n", json!([{"Python": "3.10"}, {"Python": "3.11"}])),
+        ("word,pos\nword,noun\n", json!([{"word": "word", "pos": "noun"}])),
         ("os_version\n22.10\n", json!([{"os_version": "22.10"}])),
         ("price\n3.9\n3.50\n", json!([{"price": 3.9}, {"price": 3.5}])),
         ("id,n\n1,$5\n2,$6\nTotal,$11\n", json!([{"id": 1, "n": "$5"}, {"id": 2, "n": "$6"}])),
@@ -81,6 +85,14 @@ async fn a_refusal_names_the_flag_that_loads_the_file() {
             "--total-row skip",
             json!([{"a": "x", "n": 1}, {"a": "y", "n": 2}]),
         ),
+        (b"lib\n3.10\n2.7\n", "--type lib=text", json!([{"lib": "3.10"}, {"lib": "2.7"}])),
+        (
+            b"Ann,Rome\nBob,Rome\nCy,Rome\n",
+            "--no-header",
+            serde_json::Value::from_iter(
+                ["Ann", "Bob", "Cy"].map(|it| json!({"column1": it, "column2": "Rome"})),
+            ),
+        ),
         (b"due_date\n36892\n", "--type due_date=float", json!([{"due_date": 36892.0}])),
         (b"_id,n\na,1\na,2\n", "--keep-last", json!([{"n": 2}])),
         (b"a,b\n1,2\n# end\n", "--comment '#'", json!([{"a": 1, "b": 2}])),
@@ -97,6 +109,12 @@ async fn a_refusal_names_the_flag_that_loads_the_file() {
         assert!(refusal.contains(flag), "{refusal}");
         assert_eq!(imported(content, &flag.replace('\'', "")).await.unwrap().0, expected);
     }
+}
+
+#[tokio::test]
+async fn a_second_header_is_refused_in_any_order() {
+    let refusal = imported(b"name,qty\nAnn,1\nQty,Name\n2,Bob\n", "").await.unwrap_err();
+    assert!(refusal.contains("the header is repeated"), "{refusal}");
 }
 
 #[tokio::test]

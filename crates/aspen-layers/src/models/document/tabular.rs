@@ -44,6 +44,9 @@ pub enum ColumnProblem {
     /// Save the column as dates, or set its type.
     #[error("seems to be a spreadsheet's day number; format the column as dates before saving")]
     DayNumber,
+    /// Set the column's type.
+    #[error("may be a version, and would lose its final zero as a number")]
+    Version,
     /// The cell cannot be stored as this type without changing it.
     #[error("does not fit the type {0}")]
     Misfit(ColumnType),

@@ -126,6 +126,8 @@ impl TypeSurvey {
             if evidence.versions.shows_versions(name) || evidence.has_code && !evidence.has_point {
                 notes.push(format!("column {name:?} is text, because it has versions or codes"));
                 self.options.types.insert(index, ColumnType::Text);
+            } else if let Some(cell) = evidence.versions.unclear_cell(name) {
+                return Err(ColumnProblem::Version.at(name, cell));
             }
         }
         let (usual, mut columns) = (self.usual_mark(), Vec::new());

@@ -1,12 +1,18 @@
 //! Tells versions such as `3.10` from decimal numbers, which would lose the final zero.
 
+use super::excerpt;
+
 /// In a column without a telling name, a higher part after the point is taken for cents.
 const MINOR_VERSION_MAX: &str = "30";
+
+/// A column with such a name holds versions.
+const PRODUCTS: &str =
+    "api firmware go kernel kubernetes node os php py python rust sdk ubuntu ver";
 
 #[derive(Debug, Default)]
 pub(super) struct VersionEvidence {
     /// `3.10`.
-    has_final_zero: bool,
+    with_zero: Option<String>,
     /// A bit for each major version with such a cell, and for each with one like `3.9`.
     with_final_zero: u128,
     with_one_digit: u128,
@@ -19,7 +25,9 @@ impl VersionEvidence {
     pub(super) fn add(&mut self, cell: &str) {
         let Some((major, minor)) = cell.split_once('.') else { return };
         let has_final_zero = minor.len() > 1 && minor.ends_with('0');
-        self.has_final_zero |= has_final_zero;
+        if has_final_zero {
+            self.with_zero.get_or_insert_with(|| excerpt(cell));
+        }
         match major.parse().ok().and_then(|major| 1_u128.checked_shl(major)) {
             Some(bit) if minor.len() == 1 => self.with_one_digit |= bit,
             Some(bit) if minor.len() == 2 && ("10"..=MINOR_VERSION_MAX).contains(&minor) => {
@@ -30,13 +38,25 @@ impl VersionEvidence {
     }
 
     pub(super) fn shows_versions(&self, name: &str) -> bool {
-        let name = name.to_lowercase();
-        let has = |ends: &[&str]| {
-            let mut words = name.split(|character: char| !character.is_alphabetic());
-            words.any(|word| ends.iter().any(|end| word.ends_with(end)))
-        };
-        let has_pair = self.with_final_zero & self.with_one_digit != 0 && !self.has_decimal;
-        (self.has_final_zero && has(&["version", "release", "code"]))
-            || (has_pair && !has(&["price", "cost", "amount", "rate", "total", "fee", "value"]))
+        let is_named = has_word(name, &["version", "release", "code"])
+            || PRODUCTS.split(' ').any(|product| product.eq_ignore_ascii_case(name.trim()));
+        let has_pair = self.with_final_zero & self.with_one_digit != 0;
+        (self.with_zero.is_some() && is_named) || (has_pair && self.unclear_cell(name).is_some())
     }
+
+    /// Returns a cell like `3.10` that stands beside one like `2.7`. Programs print decimals either
+    /// with a fixed number of digits or without final zeros, but people may type both.
+    pub(super) fn unclear_cell(&self, name: &str) -> Option<&String> {
+        self.with_zero.as_ref().filter(|_| {
+            (self.with_final_zero != 0 && self.with_one_digit != 0)
+                && !self.has_decimal
+                && !has_word(name, &["price", "cost", "amount", "rate", "total", "fee", "value"])
+        })
+    }
+}
+
+fn has_word(name: &str, ends: &[&str]) -> bool {
+    let name = name.to_lowercase();
+    let mut words = name.split(|character: char| !character.is_alphabetic());
+    words.any(|word| ends.iter().any(|end| word.ends_with(end)))
 }
