@@ -88,15 +88,18 @@ impl Output {
     }
 
     pub(crate) fn json(&mut self, value: &Json) -> Result<(), CliError> {
-        if !self.is_terminal {
-            return self.line(value);
-        }
+        self.line(self.json_text(value))
+    }
+
+    /// Returns JSON as text that is still valid once a terminal's controls are escaped.
+    pub(crate) fn json_text(&self, value: &Json) -> String {
         // JSON may hold the controls above ASCII's as they are, which a terminal obeys.
         let escape = |c: char| match c.is_control() {
             true => format!("\\u{:04x}", u32::from(c)),
             false => c.into(),
         };
-        self.line(value.to_string().chars().map(escape).collect::<String>())
+        let text = value.to_string();
+        if self.is_terminal { text.chars().map(escape).collect() } else { text }
     }
 
     /// Prints a line. In CSV and JSON Lines it is a remark, so that the output has only rows.
@@ -221,6 +224,14 @@ pub(crate) mod tests {
             Output { is_terminal, ..output }.raw(value).unwrap();
             assert_eq!(*sink.0.lock().unwrap(), expected);
         }
+    }
+
+    #[test]
+    fn json_on_a_terminal_is_valid_and_has_no_controls() {
+        let (sink, value) = (Captured::default(), Json::from("\u{9b}2J\u{7f}é"));
+        let output = Output::new(true, Box::new(sink.clone()));
+        Output { is_terminal: true, ..output }.json(&value).unwrap();
+        assert_eq!(sink.text(), "\"\\u009b2J\\u007fé\"\n");
     }
 
     #[test]

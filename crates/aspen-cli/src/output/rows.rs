@@ -73,7 +73,7 @@ impl Output {
         rows.into_iter().try_for_each(|row| {
             let mut object = Map::new();
             names.iter().zip(row).for_each(|(name, cell)| cell.insert_into(&mut object, name));
-            self.raw_line(Json::Object(object).to_string().as_bytes())
+            self.raw_line(self.json_text(&Json::Object(object)).as_bytes())
         })
     }
 

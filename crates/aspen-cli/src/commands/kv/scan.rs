@@ -99,6 +99,7 @@ async fn scan_pages(
                 output.raw(format!(r#"{{"revision":{revision},"entries":["#).as_bytes())?;
             }
             for (at, entry) in (count..).zip(entries) {
+                let entry = output.json_text(&entry);
                 output.raw(format!("{}{entry}", if at > 0 { "," } else { "" }).as_bytes())?;
             }
         } else if output.is_json() {
