@@ -5,8 +5,9 @@ import gc
 import pickle
 import time
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import date, datetime, timezone
 
+import pydantic
 import pytest
 from support import done, listed, transact
 
@@ -254,6 +255,16 @@ async def test_a_number_and_its_text_never_count_as_different(db):
     assert await done(places.count()) == 2
 
 
+@pytest.mark.parametrize("indexes", [[], [aspen_db.Index("price", "price")]])
+async def test_a_range_of_numbers_does_not_skip_their_text(db, indexes):
+    offers = await done(db.collection("offers", indexes=indexes))
+    await done(offers.insert_many([{"price": 20}, {"price": "n/a"}]))
+    assert await done(offers.count(field("price") > 10)) == 1
+    await done(offers.insert({"price": "100.00"}))
+    with pytest.raises(InvalidError, match="declare the field a decimal"):
+        await done(offers.count(field("price") > 10))
+
+
 async def test_a_model_refuses_an_order_of_mixed_times(db):
     @dataclass
     class Visit:
@@ -272,6 +283,20 @@ async def test_a_table_refuses_keys_that_json_would_merge(db):
         await done(table.put("k", {"deep": {1: "a", "1": "b"}}))
     await done(table.put("k", {1: "a", "2": "b"}))
     assert await done(table.get("k")) == {"1": "a", "2": "b"}
+
+
+async def test_a_model_refuses_keys_that_json_would_merge(db):
+    class Tally(pydantic.BaseModel):
+        counts: dict
+
+    @dataclass
+    class Days:
+        counts: dict[date | str, str]
+
+    for model, one, other in [(Tally, True, "true"), (Days, date(2030, 1, 1), "2030-01-01")]:
+        tallies = await done(db.collection(model.__name__, model=model))
+        with pytest.raises(InvalidError, match="the same in JSON"):
+            await done(tallies.put("k", model(counts={one: "a", other: "b"})))
 
 
 async def test_a_patch_to_a_taken_value_is_refused(db):

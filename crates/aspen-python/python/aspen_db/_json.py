@@ -81,7 +81,7 @@ def _simplify_for_queries(value: Any) -> Any:
 def typed(value: Any) -> Any:
     """Convert the sets, bytes and keys that only a type annotation can restore."""
     if isinstance(value, Mapping):
-        return {_key(key): typed(item) for key, item in value.items()}
+        return _with_distinct_keys([(_key(key), typed(item)) for key, item in value.items()])
     if isinstance(value, list | tuple | set | frozenset):
         return [typed(item) for item in value]
     return base64.b64encode(value).decode() if isinstance(value, bytes) else value
@@ -96,8 +96,10 @@ def _merge(python: Any, plain: Any) -> Any:
     if isinstance(python, dict) and isinstance(plain, dict) and len(python) == len(plain):
         pairs = zip(plain, python.values(), strict=True)
         return {name: _merge(python.get(name, item), plain[name]) for name, item in pairs}
-    if isinstance(python, dict) and isinstance(plain, dict):
-        _refuse_repeated_names([(str(name), item) for name, item in python.items()])
+    if isinstance(python, dict) and isinstance(plain, dict) and len(python) > len(plain):
+        as_json = sys.modules["pydantic_core"].to_jsonable_python
+        if len(as_json(dict.fromkeys(python), serialize_unknown=True)) < len(python):
+            raise InvalidError(_SAME_KEYS)
     if isinstance(python, list | tuple) and isinstance(plain, list) and len(python) == len(plain):
         return list(map(_merge, python, plain))
     if isinstance(python, datetime | timedelta | Decimal):
@@ -123,18 +125,20 @@ def _encoder(simplify: Callable[[Any], Any]) -> Callable[[object], str]:
     return encode
 
 
-def _refuse_repeated_names(pairs: list[tuple[str, Any]]) -> None:
-    if len(dict(pairs)) < len(pairs):
-        raise InvalidError('two keys of a dict are the same in JSON, as 1 and "1" are; keep one')
+def _with_distinct_keys(pairs: list[tuple[Any, Any]]) -> dict[Any, Any]:
+    if len(found := dict(pairs)) < len(pairs):
+        raise InvalidError(_SAME_KEYS)
+    return found
 
 
 def encode(value: object) -> str:
     text = _encode(value)
     if _CONVERTED_NAME.search(text):
-        json.loads(text, object_pairs_hook=_refuse_repeated_names)
+        json.loads(text, object_pairs_hook=_with_distinct_keys)
     return text
 
 
+_SAME_KEYS = 'two keys of a dict are the same in JSON, as 1 and "1" are; keep one'
 _CONVERTED_NAME = re.compile(r'"(?:-?\d[\d.e+-]*|true|false|null)":')
 _encode = _encoder(_simplify)
 encode_document = _encoder(_simplify_for_queries)

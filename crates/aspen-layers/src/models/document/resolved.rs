@@ -286,6 +286,13 @@ impl ResolvedField {
         self.tests.iter().flat_map(operands).any(|it| is_number(&it))
     }
 
+    /// Returns whether a field of unknown type is tested for a range of numbers.
+    pub(super) fn has_number_range(&self) -> bool {
+        let ranges = self.tests.iter().filter(|test| matches!(test, Test::Within(_)));
+        self.holds == ValueType::Any
+            && ranges.flat_map(operands).any(|bound| matches!(bound, Element::Tuple(_)))
+    }
+
     /// Refuses a text that the model may read as something that compares differently.
     pub(super) fn refuse_if_vague(&self, id: &str, text: &str) -> Result<(), InvalidRequest> {
         let Some(choices) = self.vague.as_ref().filter(|_| self.is_compared()) else {
@@ -312,9 +319,9 @@ impl ResolvedField {
     }
 
     /// Refuses a number and a text that spells it. They differ, so `zip != 10001` would select the
-    /// document with `"10001"`.
-    pub(super) fn check_negated(&self, id: &str, values: &[Element]) -> Result<(), InvalidRequest> {
-        if !self.is_negated || self.holds != ValueType::Any {
+    /// document with `"10001"`, and `price > 10` would miss the one with `"100.00"`.
+    pub(super) fn check_spelt(&self, id: &str, values: &[Element]) -> Result<(), InvalidRequest> {
+        if !(self.is_negated || self.has_number_range()) || self.holds != ValueType::Any {
             return Ok(());
         }
         let listed = self.tests.iter().flat_map(operands);
@@ -328,7 +335,7 @@ impl ResolvedField {
         let unlisted = values.iter().filter(|value| !listed.clone().any(|it| it == *value));
         let mut pairs = unlisted.flat_map(|value| repeat(value).zip(listed.clone()));
         let Some((value, given)) =
-            pairs.find(|(one, other)| spells(one, other) || spells(other, one))
+            pairs.find(|(one, other)| spells(one, other) || self.is_negated && spells(other, one))
         else {
             return Ok(());
         };

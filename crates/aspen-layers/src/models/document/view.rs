@@ -40,7 +40,7 @@ impl FieldView<DocumentCodec> for DocumentView {
         path: &str,
     ) -> Option<Result<Vec<Element>, QueryError>> {
         let field = self.fields.0.get(path)?;
-        let checked = |values: Vec<Element>| field.check_negated(id, &values).map(|()| values);
+        let checked = |values: Vec<Element>| field.check_spelt(id, &values).map(|()| values);
         Some(field.values(path, id, body).and_then(checked).map_err(QueryError::from))
     }
 
@@ -87,7 +87,7 @@ impl FieldView<DocumentCodec> for DocumentView {
         value: &Element,
     ) -> Result<(), QueryError> {
         let Some(field) = self.fields.0.get(path) else { return Ok(()) };
-        Ok(field.check_negated(id, std::slice::from_ref(value))?)
+        Ok(field.check_spelt(id, std::slice::from_ref(value))?)
     }
 
     fn check_ordered(
@@ -159,7 +159,10 @@ impl DocumentView {
         };
         let tests =
             other_zone.into_iter().chain(least.map(|least| within(Included(least), Unbounded)));
-        tests.chain(vague_texts(field)).filter(|_| field.is_compared()).collect()
+        // A minus sorts just before the digits, and a colon follows them.
+        let spelt = within(Included("-".into()), Excluded(":".into()));
+        let spelt = (field.has_number_range() && field.vague.is_none()).then_some(spelt);
+        tests.chain(spelt).chain(vague_texts(field)).filter(|_| field.is_compared()).collect()
     }
 }
 
