@@ -84,8 +84,10 @@ impl Snapshot {
         request: GatherRequest,
     ) -> Result<Self, TransactionError> {
         let (newest, range) = (StoredReads::new(store.clone(), None), request.within.clone());
-        if !newest.gather(request).await? {
-            return Box::pin(Self::newest(store, &range)).await;
+        match newest.gather(request).await {
+            Ok(true) => {}
+            Err(error) if !has_moved(&error) => return Err(error),
+            _ => return Box::pin(Self::newest(store, &range)).await,
         }
         let revisions = newest.revisions();
         let (revision, keys) = match newest.shards().await? {

@@ -121,6 +121,21 @@ async fn a_call_takes_few_requests_with_four_shards() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_query_finds_the_shards_that_another_client_has_resized() -> Result<()> {
+    let cluster = TestCluster::start(1).await?;
+    let (db, admin) = (cluster.connect().await?, cluster.connect().await?);
+    let users = db.collection::<User>("users").await?;
+    users.insert(&user(7)).await?;
+    for shards in [2, 3] {
+        assert_eq!(users.find_one(field("team").eq(7)).await?, Some(user(7)));
+        crate::resize(&admin, shards).await?;
+    }
+    assert_eq!(users.count(field("team").eq(7)).await?, 1);
+    cluster.shutdown().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_is_cached_follows_the_changes_of_another_client() -> Result<()> {
     let cluster = TestCluster::start_with_shards(1, 2).await?;
     let (db, other) = (cluster.connect().await?, cluster.connect().await?);
