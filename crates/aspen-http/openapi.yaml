@@ -130,6 +130,8 @@ paths:
       description: >-
         Needs a non-empty `prefix` or `from`. Deletes plain keys only, and is refused if the range names a layer's keys
         or covers another namespace's layers. If `prefix` equals the namespace, the whole namespace is cleared.
+        Without an `Idempotency-Key`, one that is too large for one write is cleared in batches; repeat the request if it
+        fails.
       parameters:
       - {$ref: '#/components/parameters/namespace'}
       - {$ref: '#/components/parameters/prefix'}

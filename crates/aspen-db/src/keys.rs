@@ -6,7 +6,7 @@ use aspen_core::{
     Key, KeyValueStore, Operation, OperationResult, ReadRequest, TransactionOutcome, Value,
     WriteCommand,
 };
-use aspen_layers::PlainDeletion;
+use aspen_layers::{Deleted, PlainDeletion};
 use bytes::Bytes;
 
 use crate::bounds::{byte_range, prefix_range};
@@ -80,11 +80,14 @@ impl Aspen {
     /// If the prefix is empty, names a layer's keys, or covers another namespace's layers.
     pub async fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
         let deletion = self.plain_deletion(prefix.as_ref())?;
-        let is_namespace = self.database().prefix().as_bytes() == prefix.as_ref();
-        match deletion.command(self.if_open()?.client()).await? {
-            WriteCommand::DeleteRange { range } if is_namespace => self.clear_range(range).await,
-            command => self.write(command).await.map(drop),
+        match (deletion.is_namespace(), deletion.command(self.if_open()?.client()).await?) {
+            (true, command) => self.delete_in_batches(command).await,
+            (false, command) => self.write(command).await.map(drop),
         }
+    }
+
+    pub(crate) async fn delete_in_batches(&self, command: WriteCommand) -> Result<()> {
+        Ok(Deleted::in_batches(self.if_open()?.client(), command).await.map(drop)?)
     }
 
     pub(crate) fn plain_deletion(&self, prefix: &[u8]) -> Result<PlainDeletion> {

@@ -78,7 +78,6 @@ mod bounds;
 mod builder;
 mod conflict;
 mod counter;
-mod deletion;
 #[cfg(feature = "node")]
 mod embedded;
 mod error;

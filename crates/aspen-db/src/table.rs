@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{KeyValueStore, Projection, ScanRequest};
+use aspen_core::{KeyValueStore, Projection, ScanRequest, WriteCommand};
 use aspen_layers::number;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -191,7 +191,7 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
     /// Deletes all entries. This is atomic up to 100,000 entries in each shard. A larger table is
     /// deleted in batches, so readers may see a part of it, and concurrent writes may survive.
     pub async fn clear(&self) -> Result<()> {
-        self.db.clear_range(self.codec.all()).await
+        self.db.delete_in_batches(WriteCommand::DeleteRange { range: self.codec.all() }).await
     }
 
     /// Counts the entries, in one consistent state. This visits every key, but transfers none.

@@ -114,7 +114,7 @@ pub use models::time_series;
 pub use models::{index, query};
 pub use namespace::Namespace;
 #[doc(hidden)]
-pub use plain_deletion::{PlainDeletion, PlainWrites};
+pub use plain_deletion::{Deleted, PlainDeletion, PlainWrites};
 pub use removal_progress::RemovalProgress;
 
 /// The README of the package, whose examples are compiled and run as tests.

@@ -4,6 +4,7 @@
 //! A range that merely spans one of that namespace's layers, as the prefix `t` spans `table/`,
 //! leaves it out. Any other range that holds a layer's keys is refused.
 
+mod batches;
 mod layer_key;
 mod writes;
 
@@ -15,6 +16,7 @@ use aspen_core::{
 use aspen_txn::Prefix;
 use bytes::Bytes;
 
+pub use self::batches::Deleted;
 use self::layer_key::{layer_of, possible_catalogs};
 pub use self::writes::PlainWrites;
 use crate::Namespace;
@@ -66,6 +68,11 @@ impl PlainDeletion {
     /// commits.
     pub fn ranges(&self) -> &[KeyRange] {
         &self.deleted
+    }
+
+    /// Returns whether the range is the caller's whole namespace.
+    pub fn is_namespace(&self) -> bool {
+        self.deleted == [KeyRange::prefix(self.namespace.join(""))]
     }
 
     /// Checks that [`Self::ranges`] hold all of the range's plain keys, and no others.

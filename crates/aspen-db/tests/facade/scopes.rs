@@ -239,6 +239,10 @@ async fn a_namespace_without_a_separator_stays_out_of_its_neighbor() -> Result<(
     assert_refused(one.sql("SELECT * FROM kv").await, cause);
     assert_refused(one.delete_prefix("t-10/").await, cause);
     assert_refused(one.delete_prefix("t-1").await, cause);
+    let dir = tempfile::tempdir().unwrap();
+    db.backup(dir.path().join("backup")).await?;
+    let empty = Aspen::memory().await?.namespace("t-1")?;
+    assert_refused(empty.restore(dir.path().join("backup")).await, cause);
     assert_eq!(one.prefix("t-1/").all().await?.len(), 1);
     assert_eq!(one.sql("SELECT * FROM kv WHERE key GLOB 't-1/*'").await?.rows().len(), 1);
     assert_eq!(one.sql("SELECT * FROM stock").await?.rows().len(), 1);

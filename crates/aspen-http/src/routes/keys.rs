@@ -2,10 +2,10 @@
 
 use aspen_core::expiry::Expiry;
 use aspen_core::{
-    Compare, CompareOperator, Key, KeyRange, KeyValue, KeyValueStore, Operation, OperationResult,
-    ReadRequest, Revision, Transaction, TransactionOutcome, Value, WriteCommand,
+    Compare, CompareOperator, Key, KeyRange, KeyValue, KeyValueStore, Operation, ReadRequest,
+    Revision, Transaction, TransactionOutcome, Value, WriteCommand,
 };
-use aspen_layers::PlainWrites;
+use aspen_layers::{Deleted, PlainWrites};
 use aspen_text::Dialect::Http;
 use axum::http::StatusCode;
 use axum::http::header::ETAG;
@@ -103,16 +103,11 @@ pub(super) async fn remove(call: &Call, key: Key) -> Result<Reply> {
     if call.idempotency.is_some() {
         return write_once(call, &conditions, &range_of(&operation), &[operation]).await;
     }
-    Ok(deleted(&write_if(call, conditions, vec![operation]).await?))
+    Ok(deleted(Deleted::from(&write_if(call, conditions, vec![operation]).await?)))
 }
 
-pub(super) fn deleted(outcome: &TransactionOutcome) -> Reply {
-    let counts = outcome.results.iter().map(|result| match result {
-        OperationResult::Deleted { count } => *count,
-        _ => 0,
-    });
-    let count: u64 = counts.sum();
-    json!({"deleted": count, "revision": Http.revision(outcome.revision)}).into()
+pub(super) fn deleted(Deleted { count, revision }: Deleted) -> Reply {
+    json!({"deleted": count, "revision": Http.revision(revision)}).into()
 }
 
 async fn write_if(

@@ -4,7 +4,7 @@ use aspen_core::{
     Cursor, Key, KeyRange, KeyValue, KeyValueStore, Position, Projection, Revision,
     SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX, ScanOrder, ScanPage, ScanRequest,
 };
-use aspen_layers::PlainDeletion;
+use aspen_layers::{Deleted, PlainDeletion};
 use aspen_text::Dialect::Http;
 use aspen_text::removal::check_removal;
 use bytes::Bytes;
@@ -46,8 +46,11 @@ pub(super) async fn delete(call: &Call) -> Result<Reply> {
     check_removal(&range).map_err(|detail| Code::Invalid.because(detail))?;
     let deletion = PlainDeletion::new(&call.namespace, range.clone())?;
     let Some(idempotency) = &call.idempotency else {
-        let command = deletion.command(call.client()).await?;
-        return Ok(deleted(&call.client().write(command).await?));
+        let client = call.client();
+        return Ok(deleted(match (deletion.is_namespace(), deletion.command(client).await?) {
+            (true, command) => Deleted::in_batches(client, command).await?,
+            (false, command) => Deleted::from(&client.write(command).await?),
+        }));
     };
     let deletion = &deletion;
     idempotency.check_range(&range)?;

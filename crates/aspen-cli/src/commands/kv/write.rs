@@ -9,11 +9,10 @@ use aspen_client::txn::Database;
 use aspen_core::expiry::Expiry;
 use aspen_core::number;
 use aspen_core::{
-    AtomicOperation, Compare, Key, KeyRange, KeyValueStore, Operation, OperationResult, Projection,
-    Rejection, Revision, SCAN_RESULTS_MAX, ScanRequest, Transaction, TransactionOutcome,
-    WriteCommand, WriteError, WriteFailure,
+    AtomicOperation, Compare, Key, KeyRange, KeyValueStore, Operation, OperationResult, Revision,
+    Transaction, TransactionOutcome, WriteCommand,
 };
-use aspen_layers::{Namespace, PlainDeletion, PlainWrites};
+use aspen_layers::{Deleted, Namespace, PlainDeletion, PlainWrites};
 use aspen_text::Dialect;
 use serde_json::json;
 
@@ -108,21 +107,16 @@ pub(crate) async fn del(
                 .to_owned(),
         ));
     }
-    let deletion = match (deletion(&args)?, namespace) {
-        (WriteCommand::DeleteRange { range }, Some(namespace)) if !args.all => {
-            PlainDeletion::new(namespace, range)?.command(store).await?
-        }
+    let Deleted { count: deleted, revision } = match (deletion(&args)?, namespace) {
         (WriteCommand::DeleteMulti { keys }, _) => {
             PlainWrites::check_keys(store, &keys).await?;
-            WriteCommand::DeleteMulti { keys }
+            Deleted::from(&store.write(WriteCommand::DeleteMulti { keys }).await?)
         }
-        (deletion, _) => deletion,
-    };
-    let (deleted, revision) = match store.write(deletion.clone()).await {
-        Err(error) if is_too_large(&error) && args.keys.is_empty() => {
-            delete_in_chunks(store, deletion).await?
+        (WriteCommand::DeleteRange { range }, Some(namespace)) if !args.all => {
+            let command = PlainDeletion::new(namespace, range)?.command(store).await?;
+            Deleted::in_batches(store, command).await?
         }
-        outcome => counted(&outcome?),
+        (command, _) => Deleted::in_batches(store, command).await?,
     };
     match output.is_json() {
         true => output.json(&json!({"deleted": deleted, "revision": text::revision(revision)})),
@@ -144,54 +138,6 @@ fn deletion(args: &DelArgs) -> Result<WriteCommand, CliError> {
     };
     check_removal(&range).map_err(CliError::Invalid)?;
     Ok(WriteCommand::DeleteRange { range })
-}
-
-/// A range delete has no other reason to be invalid than its size.
-fn is_too_large(error: &WriteError) -> bool {
-    matches!(error.failure, WriteFailure::Rejected(Rejection::Invalid(_)))
-}
-
-/// Deletes ranges that hold too many keys for one write, page by page.
-async fn delete_in_chunks(
-    store: &dyn KeyValueStore,
-    deletion: WriteCommand,
-) -> Result<(u64, Revision), CliError> {
-    let (mut deleted, mut revision) = (0, Revision::ZERO);
-    for operation in deletion.into_transaction()?.success {
-        let Operation::DeleteRange { mut range } = operation else { continue };
-        while let Some(last) = last_of_page(store, &range).await? {
-            let start = std::mem::replace(&mut range.start, last.successor());
-            let chunk =
-                WriteCommand::DeleteRange { range: KeyRange::half_open(start, last.successor()) };
-            let (count, at) = counted(&store.write(chunk).await?);
-            (deleted, revision) = (deleted + count, at);
-        }
-    }
-    Ok((deleted, revision))
-}
-
-async fn last_of_page(
-    store: &dyn KeyValueStore,
-    range: &KeyRange,
-) -> Result<Option<Key>, CliError> {
-    let request = ScanRequest {
-        projection: Projection::KeysOnly,
-        limit: SCAN_RESULTS_MAX,
-        ..ScanRequest::new(range.clone())
-    };
-    Ok(store.scan_first(request).await?.entries.pop().map(|entry| entry.key))
-}
-
-/// How many keys a write deleted, and its revision.
-fn counted(outcome: &TransactionOutcome) -> (u64, Revision) {
-    (outcome.results.iter().map(deleted_count).sum(), outcome.revision)
-}
-
-fn deleted_count(result: &OperationResult) -> u64 {
-    match result {
-        OperationResult::Deleted { count } => *count,
-        _ => 0,
-    }
 }
 
 pub(crate) async fn cas(
