@@ -64,6 +64,12 @@ impl FieldView<DocumentCodec> for DocumentView {
                 return None;
             }
             doubt.tests.extend(self.other_types(field));
+            if field.has_number_range() && field.vague.is_none() {
+                doubt.is_optional = !doubt.exists();
+                // A minus sorts just before the digits, and a colon follows them.
+                let (lower, upper) = (Included("-".into()), Excluded(":".into()));
+                doubt.tests.push(Test::Within(Interval { lower, upper }));
+            }
             Some(doubt)
         };
         index.columns().iter().zip(&tuples.columns).map(doubt).collect()
@@ -128,7 +134,7 @@ impl DocumentView {
         let has_computed = field.place.fallbacks.iter().any(is_computed);
         let nulls = |is_doubted: bool| {
             let tests = Vec::from_iter(is_doubted.then(|| Test::In(vec![Element::Null])));
-            Some(Doubt { tests, is_total: false })
+            Some(Doubt { tests, ..Doubt::default() })
         };
         let takes_null = field.is_negated || field.tests.iter().any(|it| it.passes(&Element::Null));
         match () {
@@ -138,7 +144,7 @@ impl DocumentView {
             }
             // The index has more values than the query sees.
             () if own.is_empty() && !has_computed && !takes_null => {
-                Some(Doubt { tests: Vec::new(), is_total: true })
+                Some(Doubt { is_total: true, ..Doubt::default() })
             }
             () => None,
         }
@@ -159,10 +165,7 @@ impl DocumentView {
         };
         let tests =
             other_zone.into_iter().chain(least.map(|least| within(Included(least), Unbounded)));
-        // A minus sorts just before the digits, and a colon follows them.
-        let spelt = within(Included("-".into()), Excluded(":".into()));
-        let spelt = (field.has_number_range() && field.vague.is_none()).then_some(spelt);
-        tests.chain(spelt).chain(vague_texts(field)).filter(|_| field.is_compared()).collect()
+        tests.chain(vague_texts(field)).filter(|_| field.is_compared()).collect()
     }
 }
 

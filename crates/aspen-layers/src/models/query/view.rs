@@ -37,10 +37,12 @@ pub(crate) struct Doubt {
     pub(crate) tests: Vec<Test>,
     /// Whether any entry may be wrong. Those of matching records are right.
     pub(crate) is_total: bool,
+    /// Whether the entries match nothing, and so are not worth reading more than a few ranges for.
+    pub(crate) is_optional: bool,
 }
 
 impl Doubt {
-    pub(super) fn exists(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         self.is_total || !self.tests.is_empty()
     }
 }
