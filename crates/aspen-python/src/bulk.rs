@@ -52,11 +52,14 @@ impl BulkRun {
         })
     }
 
-    /// The result says where the change has stopped, or is `None` if it goes on.
-    fn failed(&self, may_have_committed: bool) -> Result<Call> {
-        self.0.call(move |run| async move {
-            let mut run = run.write().await;
-            Ok((!run.retries_smaller(may_have_committed)).then(|| run.stopped_by(()).place()))
-        })
+    fn retries_smaller(&self, may_have_committed: bool) -> Result<Call> {
+        self.0.call(
+            move |run| async move { Ok(run.write().await.retries_smaller(may_have_committed)) },
+        )
+    }
+
+    /// The result says where the change has stopped.
+    fn place(&self) -> Result<Call> {
+        self.0.call(|run| async move { Ok(run.read().await.stopped_by(()).place()) })
     }
 }

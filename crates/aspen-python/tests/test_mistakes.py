@@ -265,6 +265,17 @@ async def test_a_range_of_numbers_does_not_skip_their_text(db, indexes):
         await done(offers.count(field("price") > 10))
 
 
+async def test_a_bulk_change_that_stops_says_that_it_has_written(db):
+    offers = await done(db.collection("offers", id_field="id"))
+    await done(offers.insert_many([{"id": f"{n:04}", "price": 20} for n in range(1_200)]))
+    await done(offers.insert({"id": "z", "price": "100.00"}))
+    with pytest.raises(InvalidError, match="document z") as raised:
+        await done(offers.delete_where(field("price") > 10))
+    deleted = 1_201 - await done(offers.count())
+    assert deleted > 0 and raised.value.may_have_applied
+    assert raised.value.__notes__ == [f"stopped after changing {deleted}"]
+
+
 async def test_a_model_refuses_an_order_of_mixed_times(db):
     @dataclass
     class Visit:
@@ -291,9 +302,13 @@ async def test_a_model_refuses_keys_that_json_would_merge(db):
 
     @dataclass
     class Days:
-        counts: dict[date | str, str]
+        counts: dict
 
-    for model, one, other in [(Tally, True, "true"), (Days, date(2030, 1, 1), "2030-01-01")]:
+    for model, one, other in [
+        (Tally, True, "true"),
+        (Days, 1, "1"),
+        (Days, date(2030, 1, 1), "2030-01-01"),
+    ]:
         tallies = await done(db.collection(model.__name__, model=model))
         with pytest.raises(InvalidError, match="the same in JSON"):
             await done(tallies.put("k", model(counts={one: "a", other: "b"})))

@@ -80,7 +80,8 @@ impl<'a, T: DocumentType> Bulk<'a, T> {
         let result = self.change.rewrite(edit, self.observe).await;
         result.map_err(|error| {
             let place = error.place();
-            error.cause.at(place)
+            let has_applied = error.progress.changed > 0 || error.cause.may_have_applied();
+            error.cause.at(place).applied_if(has_applied)
         })
     }
 }

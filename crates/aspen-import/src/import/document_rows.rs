@@ -69,8 +69,8 @@ impl DocumentRows {
             let single = if width == 1 { "; for one column, pass --separator none" } else { "" };
             return Err(format!("{cells} cells, but {width} named columns{single}; {WIDE_ROW}"));
         }
-        if width > 1 && row.repeats(header.cells()) {
-            return Err("the header is repeated (--skip-bad N skips such lines)".to_owned());
+        if width > 1 {
+            row.refuse_header(header.cells())?;
         }
         Ok(())
     }

@@ -60,7 +60,8 @@ impl RowConverter {
         is_unterminated: bool,
     ) -> Result<Record, String> {
         self.check_length(row, line, is_unterminated)?;
-        self.check_for_another_file(row)?;
+        // `cat` leaves the first row of each export that it joins.
+        row.refuse_header(self.columns.header.iter().map(String::as_str))?;
         let Columns { key, ref values, width, is_named, .. } = self.columns;
         // Spreadsheets pad rows with empty cells, and omit empty cells at the end.
         let end = if is_named { width } else { row.width().max(width.min(row.len())).max(2) };
@@ -137,14 +138,6 @@ impl RowConverter {
             ));
         }
         (self.left_out, self.widest) = (left_out, widest);
-        Ok(())
-    }
-
-    /// Looks for the first row of another file, as `cat` leaves it when it joins exports.
-    fn check_for_another_file(&self, row: &Row) -> Result<(), String> {
-        if row.repeats(self.columns.header.iter().map(String::as_str)) {
-            return Err("the header is repeated (--skip-bad N skips such lines)".to_owned());
-        }
         Ok(())
     }
 

@@ -42,15 +42,21 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// Returns whether it has exactly the names of a header, in any order and case.
-    pub(crate) fn repeats<'a>(&self, header: impl Iterator<Item = &'a str> + Clone) -> bool {
-        let has = |name: &str| self.cells().any(|cell| cell.eq_ignore_ascii_case(name));
+    /// Refuses a row that has exactly the names of a header, in any order and case.
+    pub(crate) fn refuse_header<'a>(
+        &self,
+        header: impl Iterator<Item = &'a str> + Clone,
+    ) -> Result<(), &'static str> {
+        let has = |name: &str| self.cells().any(|it| it.trim().eq_ignore_ascii_case(name.trim()));
         // Numbers and single letters are names in some headers, and data in any order below them.
-        let is_worded = |name: &str| name.len() > 1 && name.contains(char::is_alphabetic);
-        self.cells().eq(header.clone())
-            || header.clone().all(has)
-                && header.clone().count() == self.len()
-                && header.filter(|name| is_worded(name)).count() > 1
+        let is_worded = |name: &&str| name.len() > 1 && name.contains(char::is_alphabetic);
+        if self.cells().eq(header.clone()) {
+            return Err("the header is repeated (--skip-bad N skips such lines)");
+        }
+        let is_other = header.clone().all(has)
+            && header.clone().count() == self.len()
+            && header.filter(is_worded).count() > 1;
+        (!is_other).ok_or("another header begins here; import the joined files one by one")
     }
 
     pub(super) fn new(text: String, ends: Vec<usize>) -> Self {

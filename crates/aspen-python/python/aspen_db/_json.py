@@ -88,7 +88,8 @@ def typed(value: Any) -> Any:
 
 
 def _key(key: Any) -> Any:
-    return key if key is None or isinstance(key, str | int | float) else _simplify(key)
+    name = key if key is None or isinstance(key, str | int | float) else _simplify(key)
+    return json.dumps(name, allow_nan=False) if isinstance(name, int | float | None) else name
 
 
 def _merge(python: Any, plain: Any) -> Any:

@@ -1,15 +1,13 @@
 """The exceptions of Aspen. Each says whether a write may have happened."""
 
-from typing import ClassVar
-
 
 class Error(Exception):
     """The base class of all database errors."""
 
-    may_have_applied: ClassVar[bool] = False
+    may_have_applied: bool = False
     """Whether a write may have been applied, or may still be, despite the error."""
 
-    retryable: ClassVar[bool] = False
+    retryable: bool = False
     """Whether the error is temporary and nothing was written, so the call can be repeated."""
 
 

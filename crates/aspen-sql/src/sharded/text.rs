@@ -116,10 +116,14 @@ impl ShardedSql {
 
 impl QueryText {
     pub(super) fn new(query: &str, parameters: &SqlParameters) -> Self {
+        Self { paths: compared_paths(query, parameters), ..Self::without_paths(query, parameters) }
+    }
+
+    fn without_paths(query: &str, parameters: &SqlParameters) -> Self {
         let tokens = tokenize(query, parameters);
         let comparisons = comparisons(&tokens);
         let scopes = tokens.iter().filter(|token| token.is(&["SELECT", "NATURAL"])).count();
-        let (sorted, paths) = (SortedTerms::of(query), compared_paths(query, parameters));
+        let (sorted, paths) = (SortedTerms::of(query), Vec::new());
         Self { names: names(&tokens), tokens, comparisons, shares_names: scopes > 1, sorted, paths }
     }
 
@@ -255,7 +259,8 @@ fn compared_paths(query: &str, parameters: &SqlParameters) -> Vec<ComparedPath> 
         }
         _ => None,
     };
-    comparisons(&tokenize(&query, parameters)).into_iter().filter_map(of_comparison).collect()
+    let comparisons = QueryText::without_paths(&query, parameters).comparisons_of_sources(|_| true);
+    comparisons.into_iter().filter_map(of_comparison).collect()
 }
 
 /// Refuses an order between a key's value and a number, which SQLite would compare as text.

@@ -114,7 +114,7 @@ async fn a_refusal_names_the_flag_that_loads_the_file() {
 #[tokio::test]
 async fn a_second_header_is_refused_in_any_order() {
     let refusal = imported(b"name,qty\nAnn,1\nQty,Name\n2,Bob\n", "").await.unwrap_err();
-    assert!(refusal.contains("the header is repeated"), "{refusal}");
+    assert!(refusal.contains("another header begins"), "{refusal}");
 }
 
 #[tokio::test]

@@ -50,6 +50,9 @@ async fn a_value_in_json_is_checked_like_a_column() {
     collection(&db, "a", Placement::Global, [(1, document)]).await;
     for (condition, is_refused) in [
         ("doc ->> 'zip' >= 11", true),
+        ("((doc ->> 'zip')) >= 11", true),
+        ("EXISTS (SELECT doc ->> 'zip' AS z FROM a WHERE z >= 11)", true),
+        ("length(doc ->> 'zip') = 2", false),
         ("11 < a.doc ->> '$.zip'", true),
         ("json_extract(at, '$.zip') = '1'", true),
         ("doc -> 'at' ->> 'zip' = '1'", true),

@@ -43,6 +43,6 @@ pub(crate) struct Doubt {
 
 impl Doubt {
     pub(crate) fn exists(&self) -> bool {
-        self.is_total || !self.tests.is_empty()
+        self.is_total || !(self.is_optional || self.tests.is_empty())
     }
 }

@@ -8,7 +8,7 @@ from aspen_db._base import add_note
 from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.calls import notify, wait
 from aspen_db._types import Document, Progress
-from aspen_db.errors import OutcomeUnknownError
+from aspen_db.errors import Error, OutcomeUnknownError
 
 
 def run_bulk(
@@ -26,15 +26,20 @@ def run_bulk(
             wait(run.write(tx, [revise(stored) for stored in wait(run.read(tx))]))
 
     progress = Progress(0, 0)
-    while wait(run.next_step()):
-        try:
-            transact(db, step)
-        except Exception as error:
-            if place := wait(run.failed(isinstance(error, OutcomeUnknownError))):
-                add_note(error, place)
-                raise
-        else:
-            progress = Progress(*wait(run.committed()))
-            if observe:
-                notify(observe, progress)
+    try:
+        while wait(run.next_step()):
+            try:
+                transact(db, step)
+            except Exception as error:
+                if not wait(run.retries_smaller(isinstance(error, OutcomeUnknownError))):
+                    raise
+            else:
+                progress = Progress(*wait(run.committed()))
+                if observe:
+                    notify(observe, progress)
+    except Exception as error:
+        add_note(error, wait(run.place()))
+        if isinstance(error, Error) and progress.changed:
+            error.may_have_applied, error.retryable = True, False
+        raise
     return progress

@@ -7,7 +7,7 @@ from aspen_db._base import add_note
 from aspen_db._types import Document, Progress
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import notify, wait
-from aspen_db.errors import OutcomeUnknownError
+from aspen_db.errors import Error, OutcomeUnknownError
 
 
 async def run_bulk(
@@ -25,15 +25,20 @@ async def run_bulk(
             await wait(run.write(tx, [revise(stored) for stored in await wait(run.read(tx))]))
 
     progress = Progress(0, 0)
-    while await wait(run.next_step()):
-        try:
-            await transact(db, step)
-        except Exception as error:
-            if place := await wait(run.failed(isinstance(error, OutcomeUnknownError))):
-                add_note(error, place)
-                raise
-        else:
-            progress = Progress(*await wait(run.committed()))
-            if observe:
-                await notify(observe, progress)
+    try:
+        while await wait(run.next_step()):
+            try:
+                await transact(db, step)
+            except Exception as error:
+                if not await wait(run.retries_smaller(isinstance(error, OutcomeUnknownError))):
+                    raise
+            else:
+                progress = Progress(*await wait(run.committed()))
+                if observe:
+                    await notify(observe, progress)
+    except Exception as error:
+        add_note(error, await wait(run.place()))
+        if isinstance(error, Error) and progress.changed:
+            error.may_have_applied, error.retryable = True, False
+        raise
     return progress

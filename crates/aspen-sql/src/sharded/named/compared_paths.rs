@@ -5,9 +5,12 @@ use std::collections::BTreeMap;
 use rusqlite::types::ValueRef;
 use serde_json::Value as Json;
 
-use super::super::text::{NUMBER, token_texts, type_flags};
+use super::super::text::{NUMBER, is_name, token_texts, type_flags};
 use super::ambiguities::{advice, text_types};
 use super::sorted_terms::QueryTokens;
+
+/// The keywords that can precede a term in parentheses.
+const BEFORE_TERMS: [&str; 8] = ["SELECT", "WHERE", "ON", "HAVING", "WHEN", "AND", "OR", "NOT"];
 
 /// A column and a JSON path in it.
 pub(in crate::sharded) type PathTerm = (String, String);
@@ -28,11 +31,12 @@ impl ComparedPath {
     pub(in crate::sharded) fn with_names(
         query: &str,
     ) -> Option<(String, BTreeMap<String, PathTerm>)> {
+        (query.contains("->") || query.contains('$')).then_some(())?;
         let tokens = QueryTokens(token_texts(query).into_iter().map(|(_, text)| text).collect());
         let found = (2..tokens.0.len()).filter_map(|at| Some((at, tokens.path_at(at)?)));
         let (mut named, mut terms, mut copied) = (String::new(), BTreeMap::new(), 0);
         let is_arrow = |at| tokens.is(at, &["->", "->>"]);
-        for (at, (mut before, mut column, after)) in found {
+        for (at, (mut before, mut column, mut after)) in found {
             if tokens.is(at - 1, &["->"]) || is_arrow(after) {
                 continue;
             }
@@ -40,6 +44,16 @@ impl ComparedPath {
             while is_arrow(before) && before > 0 {
                 steps.insert_str(0, &steps_of(tokens.0[column]));
                 (column, before) = (before - 1, tokens.before(before - 1));
+            }
+            let is_grouped = |before: usize, after| {
+                let outer = before.wrapping_sub(1);
+                let is_call = tokens.0.get(outer).is_some_and(|it| is_name(it));
+                tokens.is(before, &["("])
+                    && tokens.is(after, &[")"])
+                    && (!is_call || tokens.is(outer, &BEFORE_TERMS))
+            };
+            while is_grouped(before, after) {
+                (before, after) = (before.wrapping_sub(1), after + 1);
             }
             let Some(between) = tokens.0.get(copied..before.wrapping_add(1)) else { continue };
             let name = format!("path${at}");

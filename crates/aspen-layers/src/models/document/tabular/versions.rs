@@ -7,7 +7,7 @@ const MINOR_VERSION_MAX: &str = "30";
 
 /// A column with such a name holds versions.
 const PRODUCTS: &str =
-    "api firmware go kernel kubernetes node os php py python rust sdk ubuntu ver";
+    "api firmware go kernel kubernetes node os perl php py python ruby rust sdk ver";
 
 #[derive(Debug, Default)]
 pub(super) struct VersionEvidence {
@@ -39,7 +39,8 @@ impl VersionEvidence {
 
     pub(super) fn shows_versions(&self, name: &str) -> bool {
         let is_named = has_word(name, &["version", "release", "code"])
-            || PRODUCTS.split(' ').any(|product| product.eq_ignore_ascii_case(name.trim()));
+            || !self.has_decimal
+                && PRODUCTS.split(' ').any(|product| product.eq_ignore_ascii_case(name.trim()));
         let has_pair = self.with_final_zero & self.with_one_digit != 0;
         (self.with_zero.is_some() && is_named) || (has_pair && self.unclear_cell(name).is_some())
     }

@@ -112,7 +112,7 @@ fn distrust_unchecked<C: Codec>(
     query: &Query,
 ) {
     for (at, (column, doubt)) in index.columns().iter().zip(doubts).enumerate() {
-        if doubt.is_total || doubt.exists() && !doubt.is_optional && at > access.fixed {
+        if doubt.is_total || doubt.exists() && at > access.fixed {
             distrust(access);
             let place = query.order.iter().position(|order| order.path == column.path);
             access.order.fields = access.order.fields.min(place.unwrap_or(usize::MAX));
