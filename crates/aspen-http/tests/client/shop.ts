@@ -17,9 +17,9 @@ async function ok<T>(
   return data;
 }
 
-async function firstChange(stream: ReadableStream): Promise<Schemas["WatchEvent"][]> {
+async function firstChange(text: ReadableStream<string>): Promise<Schemas["WatchEvent"][]> {
   let rest = "";
-  for await (const chunk of stream.pipeThrough(new TextDecoderStream())) {
+  for await (const chunk of text) {
     const blocks = (rest + chunk).split("\n\n");
     rest = blocks.pop() ?? "";
     for (const block of blocks) {
@@ -68,6 +68,8 @@ export async function shop(baseUrl: string, ticket: string) {
   const stream = await ok(
     api.GET("/v1/watch", { params: { query: { key: "latest" } }, parseAs: "stream" }),
   );
+  // Node.js cancels a body that nobody reads once its response is garbage.
+  const text = stream.pipeThrough(new TextDecoderStream());
 
   const { document, token = "" } = await ok(api.GET(order, { params }));
   const writes: (Schemas["LayerWrite"] | Schemas["Operation"])[] = [
@@ -81,7 +83,7 @@ export async function shop(baseUrl: string, ticket: string) {
 
   const query = "SELECT sum(total) AS total FROM orders WHERE customer = ?";
   const { rows } = await ok(api.POST("/v1/sql", { body: { query, params: ["ada"] } }));
-  const [event] = await firstChange(stream);
+  const [event] = await firstChange(text);
   const [ids, copy] = [await ordersAbove(api, 41), await copiedText(api, "plain text")];
   return { ids, total: rows[0].total, latest: event.value, copy };
 }
