@@ -8,6 +8,7 @@ use crate::workspace;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::LazyLock;
 
 /// Arguments of `cargo xtask sim`.
 #[derive(clap::Args)]
@@ -31,17 +32,23 @@ const PACKAGES: [&str; 6] = ["-p", "aspen-tests", "-p", "aspen-raft", "-p", "asp
 /// The cargo profile of the simulator's slow tests, and of the simulator by default.
 const PROFILE: &str = "sim";
 
-/// The unoptimized profile of [`check_in_background`].
+/// The unoptimized profile of [`SIMULATION`].
 const QUICK_PROFILE: &str = "sim-quick";
 
 const TESTS: [&str; 4] = ["--test", "sim", "--test", "planted"];
+
+/// The fixed seeds, and the simulator's tests that are not slow.
+pub(crate) const SIMULATION: Check = Check { id: "sim", name: "simulations", run: simulation };
+
+/// The result of [`SIMULATION`], which the first thread that asks for it computes.
+static SIMULATED: LazyLock<Outcome> = LazyLock::new(simulate_nicely);
 
 /// The simulator's slow tests: planted bugs, replayed hazards, costs and determinism.
 pub(crate) const SLOW_SIMULATION: Check =
     Check { id: "slow-sim", name: "slow simulations", run: slow_simulation };
 
 /// Returns whether a change can affect the simulator or its tests.
-pub(crate) fn is_in(scope: &Scope) -> bool {
+fn is_in(scope: &Scope) -> bool {
     PACKAGES.iter().any(|package| scope.includes(package))
 }
 
@@ -58,9 +65,23 @@ fn simulator(profile: &str) -> Command {
     command
 }
 
-/// Runs the fixed seeds and the simulator's tests that are not slow, at the lowest priority and
-/// silently unless they fail. No new seeds are tried, so that only a change can make this fail.
-pub(crate) fn check_in_background() -> Outcome {
+/// Starts [`SIMULATION`], so that the check only has to wait for the rest of it.
+pub(crate) fn start_in_background(scope: &Scope) {
+    if is_in(scope) {
+        std::thread::spawn(|| LazyLock::force(&SIMULATED));
+    }
+}
+
+fn simulation(scope: &Scope) -> Outcome<Verdict> {
+    if !is_in(scope) {
+        return Ok(Verdict::Unaffected("the changes do not affect it"));
+    }
+    SIMULATED.as_ref().map(|()| Verdict::Passed).map_err(|cause| Failure::new(cause.to_string()))
+}
+
+/// Runs at the lowest priority, and silently unless it fails. No new seeds are tried, so that only
+/// a change can make this fail.
+fn simulate_nicely() -> Outcome {
     run_nicely(simulating("test", QUICK_PROFILE).args(TESTS).args(["--", "--skip", "slow_"]))?;
     // Building the tests has built the simulator too.
     FIXED_SEEDS.iter().try_for_each(|seed| {

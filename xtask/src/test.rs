@@ -14,7 +14,7 @@ use crate::neighbours::{NEIGHBOURS, OLDEST_SQLITE};
 use crate::python::{PYTHON, SLOW_PYTHON};
 use crate::releases::EARLIER_RELEASES;
 use crate::scope::Scope;
-use crate::sim::{self, SLOW_SIMULATION};
+use crate::sim::{self, SIMULATION, SLOW_SIMULATION};
 use crate::tools::TOOLS;
 use crate::{repeat, rustdoc_filter, skips};
 use clap::builder::{PossibleValue, PossibleValuesParser};
@@ -57,15 +57,14 @@ const TESTS: Check = Check { id: "tests", name: "tests", run: default_tests };
 const DOC_TESTS: Check =
     Check { id: "doctests", name: "examples in the documentation", run: doc_tests };
 const EXTENDED_TESTS: Check =
-    Check { id: "extended", name: "slow tests, process tests and simulation", run: extended_tests };
-const IGNORED_TESTS: Check =
-    Check { id: "soak", name: "soak and benchmark tests", run: ignored_tests };
+    Check { id: "extended", name: "slow tests and process tests", run: extended_tests };
+const IGNORED_TESTS: Check = Check { id: "soak", name: "the slowest tests", run: ignored_tests };
 const REPEAT: Check =
     Check { id: "repeat", name: "repeated tests", run: |scope| repeated_tests(scope, true) };
 const REPEAT_WITHOUT_LOAD: Check = Check { run: |scope| repeated_tests(scope, false), ..REPEAT };
 
 const DEFAULT: &[Check] = &[TESTS, DOC_TESTS];
-const EXTENDED: &[Check] = &[EXTENDED_TESTS, DOCUMENTED, HTTP, PYTHON, DOCS, PACKAGES];
+const EXTENDED: &[Check] = &[EXTENDED_TESTS, DOCUMENTED, HTTP, PYTHON, DOCS, PACKAGES, SIMULATION];
 
 /// The targets with tests. Examples count only with `test = true`; clippy compiles the others.
 pub(crate) const TARGETS: [&str; 2] = ["--workspace", "--tests"];
@@ -106,8 +105,12 @@ pub(crate) fn run(arguments: &TestArguments) -> Outcome {
     if arguments.repeat {
         return run_all(&[if arguments.no_load { REPEAT_WITHOUT_LOAD } else { REPEAT }], &scope);
     }
-    let others = if arguments.extended { EXTENDED } else { DEFAULT };
-    run_all(if arguments.quick { &[QUICK_TESTS] } else { others }, &scope)
+    if arguments.extended {
+        // The other checks often wait for timers or use one core, which leaves time to simulate.
+        sim::start_in_background(&scope);
+        return run_all(EXTENDED, &scope);
+    }
+    run_all(if arguments.quick { &[QUICK_TESTS] } else { DEFAULT }, &scope)
 }
 
 fn quick_tests(scope: &Scope) -> Outcome<Verdict> {
@@ -135,16 +138,7 @@ fn default_tests(scope: &Scope) -> Outcome<Verdict> {
 }
 
 fn extended_tests(scope: &Scope) -> Outcome<Verdict> {
-    let tests = || tests(scope, EXTENDED_FILTER, &[], &["::slow_", "::process_"]);
-    if !sim::is_in(scope) {
-        return tests();
-    }
-    // Process tests mostly wait for timers, which leaves time to simulate.
-    let simulation = std::thread::spawn(sim::check_in_background);
-    let verdict = tests();
-    eprintln!("waiting for the simulation");
-    let panicked = |_| Err(Failure::new("the simulation's thread panicked"));
-    both(verdict, simulation.join().unwrap_or_else(panicked))
+    tests(scope, EXTENDED_FILTER, &[], &["::slow_", "::process_"])
 }
 
 fn repeated_tests(scope: &Scope, beside_build: bool) -> Outcome<Verdict> {

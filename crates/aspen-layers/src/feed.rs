@@ -356,6 +356,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    #[ignore = "slow; `cargo xtask test --full` runs it"]
     async fn a_slow_consumer_completes_its_copy_beside_a_writer() {
         let store = std::sync::Arc::new(MemoryStore::new());
         let set = |n: usize| store.set(Key::new(format!("{n:04}")).unwrap(), Value::default());

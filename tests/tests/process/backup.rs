@@ -106,6 +106,7 @@ async fn aspen(ticket: &str, arguments: &[&str], file: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_destroyed_cluster_is_restored_with_other_shards() {
     let mut lost = ProcessCluster::start_with(3, |id| match id {
         1 => ["--shards", "3"].map(str::to_owned).into(),

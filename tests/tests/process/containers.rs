@@ -67,6 +67,7 @@ fn form_and_replace(dir: &Path, start: impl Fn(u64) -> Daemon, exec: &str) -> [D
 }
 
 #[test]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 fn process_the_services_of_compose_form_a_cluster() {
     isolated("containers::process_the_services_of_compose_form_a_cluster", async {
         hosts::connect();

@@ -126,6 +126,7 @@ async fn process_increments_of_one_key_need_few_attempts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_cross_shard_transfers_need_few_attempts() {
     let cluster = ProcessCluster::start_with(3, |id| shard_flags(id, 4)).await;
     let clients = Clients::connect(&cluster).await;
@@ -233,6 +234,7 @@ async fn process_a_large_transaction_commits_beside_puts_on_four_shards() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_contended_counter_stays_exact_through_a_rolling_upgrade() {
     let directory = tempfile::tempdir().unwrap();
     let Some(program) = released(LAST_RELEASE, directory.path()) else { return };

@@ -155,6 +155,7 @@ async fn process_damaged_states_are_never_served_and_are_rebuilt() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_replica_without_a_sound_peer_keeps_its_files_and_waits() {
     let (mut cluster, metrics) = start_with_metrics(3).await;
     let client = fill(&cluster).await;
@@ -214,6 +215,7 @@ async fn diverge(cluster: &ProcessCluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_disputed_shard_serves_nothing_and_loses_no_replica() {
     let (mut cluster, metrics) = start_with_metrics(2).await;
     let client = fill(&cluster).await;
@@ -257,6 +259,7 @@ async fn process_a_disputed_shard_serves_nothing_and_loses_no_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_comparison_without_a_quorum_ends() {
     let mut cluster = ProcessCluster::start(2).await;
     wait_until_sound(&cluster);
@@ -298,6 +301,7 @@ async fn dispute_without_node_3(purges: bool) -> (ProcessCluster, Client) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_replica_that_was_down_learns_of_a_dispute() {
     let (mut cluster, client) = dispute_without_node_3(false).await;
     eventually(|| with("is disputed", run(&cluster, "cluster snapshot").unwrap_err()));
@@ -322,6 +326,7 @@ async fn process_a_replica_that_was_down_learns_of_a_dispute() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_disputed_leader_does_not_overwrite_a_lagging_replica() {
     let (mut cluster, client) = dispute_without_node_3(true).await;
     eventually(|| run(&cluster, "cluster transfer --to 1"));
@@ -370,6 +375,7 @@ async fn process_a_resize_does_not_copy_from_a_replica_that_differs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_scheduled_comparison_finds_damage_and_a_single_node_refuses_to_serve() {
     let flags = |_| ["--verify-every-ms", "500"].map(str::to_owned).to_vec();
     let mut cluster = ProcessCluster::start_with(1, flags).await;
@@ -449,6 +455,7 @@ async fn process_soak_200_damaged_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_repair_reports_its_progress() {
     let Some(mut cluster) = ProcessCluster::start(3).await.with_sync_delays() else { return };
     fill(&cluster).await.close().await;

@@ -153,6 +153,7 @@ async fn fill_with_keys(client: &Client) -> u64 {
 }
 
 #[test]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 fn process_deleting_leads_out_of_a_disk_that_the_nodes_have_filled() {
     isolated("disk_full::process_deleting_leads_out_of_a_disk_that_the_nodes_have_filled", async {
         let mut cluster = ProcessCluster::new(|_| vec!["--history-ms".into(), "2000".into()]);
@@ -230,6 +231,7 @@ fn process_puts_are_refused_while_a_majority_is_full() {
 /// The file system reports plenty of room in both cases.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_failing_flushes_are_reported_and_a_quota_is_a_full_disk() {
     let (files, ops) = (tempfile::tempdir().unwrap(), free_address().to_string());
     let [library, error_file] = ["library.so", "error"].map(|name| files.path().join(name));

@@ -11,6 +11,7 @@ use aspen_tests::{ProcessCluster, shard_flags};
 use crate::load::Load;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_transactions_locks_and_pins_survive_their_leader() {
     survive_their_leader(1, &["transactions", "locks", "pins"]).await;
 }

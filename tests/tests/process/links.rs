@@ -39,6 +39,7 @@ fn process_a_leader_cut_off_from_the_others_gives_way() {
 }
 
 #[test]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 fn process_of_five_the_larger_side_serves() {
     isolated("links::process_of_five_the_larger_side_serves", async {
         let links = Links::new(5);
@@ -60,6 +61,7 @@ fn process_of_five_the_larger_side_serves() {
 }
 
 #[test]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 fn process_links_that_lose_messages_while_leaders_change() {
     isolated("links::process_links_that_lose_messages_while_leaders_change", async {
         let links = Links::new(3);

@@ -51,6 +51,7 @@ async fn wait_replaced(cluster: &ProcessCluster, lost: &[u64]) {
 /// Money is moved between accounts of several shards the whole time, and none of it is lost. The
 /// registers' writes show that the cluster serves: transactions over shards are not counted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_sixteen_shards_outlive_two_lost_nodes_and_use_a_spare() {
     let mut cluster = ProcessCluster::start_with(5, arguments).await;
     let load = Load::start(&cluster, &["sharded_bank", "register"], 16).await;

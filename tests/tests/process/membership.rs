@@ -22,6 +22,7 @@ const NODES_MIN: usize = 3;
 const NODES_MAX: usize = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_nodes_come_and_go_while_leaders_are_killed() {
     let random = SeededRandom::new(5);
     // So little log is kept that a new node needs a snapshot.

@@ -86,6 +86,7 @@ async fn process_a_query_that_needs_too_much_memory_fails_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_keys_with_a_ttl_are_refused_when_their_memory_runs_out() {
     const LEASES_MAX: u64 = (64 << 20) / 256;
     let mut cluster =

@@ -24,6 +24,7 @@ fn only_slow_syncs(report: String) -> Result<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_every_command_of_the_page_works() {
     let cluster = ProcessCluster::start_with(5, |_| vec!["--replication".into(), "3".into()]).await;
     let (_relay, url) = relay().await;

@@ -9,6 +9,7 @@ use aspen_tests::program;
 use crate::shell::{Daemon, aspen, eventually, output, read, wait_for_voters, with};
 
 #[test]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 fn process_top_and_doctor_explain_an_outage() {
     let dir = tempfile::tempdir().unwrap();
     let start =

@@ -9,6 +9,7 @@ use aspen_tests::{ProcessCluster, shard_flags, workload};
 use crate::load::Load;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_reads_of_four_shards_are_strictly_serializable() {
     let cluster = ProcessCluster::start_with(3, |id| shard_flags(id, 4)).await;
     let client = cluster.client().await;

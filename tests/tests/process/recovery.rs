@@ -135,6 +135,7 @@ async fn check(client: &Client, acknowledged: &[(Key, Revision)]) -> usize {
 
 /// A leader has acknowledged every write itself. Its last snapshot names the old members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_recovered_leader_has_every_acknowledged_write_and_gets_new_followers() {
     let mut old = ProcessCluster::start_with(3, short_log).await;
     let writers = Writers::start(&old).await;

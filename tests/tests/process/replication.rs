@@ -12,6 +12,7 @@ use crate::kill_nodes::Writers;
 use crate::shell::{aspen, output, with};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_the_replication_factor_goes_from_three_to_five_to_one() {
     let flags = |id| [shard_flags(id, 3), vec!["--replication".into(), "3".into()]].concat();
     let mut cluster = ProcessCluster::start_with(4, flags).await;

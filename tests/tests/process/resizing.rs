@@ -55,6 +55,7 @@ async fn process_resize_while_nodes_are_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_cluster_announces_its_growth_and_spreads_over_new_nodes() {
     let flags = |_| ["--shards", "3", "--replication", "3"].map(str::to_owned).to_vec();
     let mut cluster = ProcessCluster::start_with(3, flags).await;

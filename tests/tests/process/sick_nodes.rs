@@ -263,11 +263,13 @@ async fn sick_leader_hands_over(sickness: Sickness, shards: u16) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_stalled_leader_of_one_shard_hands_over() {
     sick_leader_hands_over(STALLED, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_slow_leader_among_four_shards_hands_over() {
     sick_leader_hands_over(SLOW, 4).await;
 }

@@ -27,6 +27,7 @@ async fn write(client: &Client, name: &str, len_bytes: usize) {
 }
 
 #[test]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 fn process_a_node_joins_over_a_link_of_a_megabyte_a_second() {
     isolated("slow_link::process_a_node_joins_over_a_link_of_a_megabyte_a_second", async {
         let links = Links::new(4);

@@ -7,11 +7,13 @@ use aspen_tests::{ProcessCluster, shard_flags};
 use crate::load::Load;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_of_five_two_followers_then_the_leader_are_killed() {
     are_killed_in_turn(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_of_five_with_three_shards_two_followers_then_a_leader_are_killed() {
     are_killed_in_turn(3).await;
 }

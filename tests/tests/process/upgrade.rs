@@ -63,6 +63,7 @@ fn wait_for_versions(cluster: &ProcessCluster, versions: [&str; 3]) -> Json {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_the_last_release_is_upgraded_and_downgraded_under_load() {
     let directory = tempfile::tempdir().unwrap();
     let Some(program) = released(LAST_RELEASE, directory.path()) else { return };

@@ -27,6 +27,7 @@ async fn process_all_nodes_are_killed_and_return() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_all_nodes_of_three_shards_are_killed_and_return() {
     are_killed_and_return(3).await;
 }

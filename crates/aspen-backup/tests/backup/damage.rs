@@ -118,6 +118,7 @@ async fn restores(
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn a_damaged_directory_restores_the_requested_state_or_names_the_file() {
     let (store, intact, statuses) = recorded().await;
     assert_eq!(inspect(intact.path()).unwrap().problems, [""; 0]);

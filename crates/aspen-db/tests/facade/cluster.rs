@@ -17,6 +17,7 @@ async fn read(db: &Aspen) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_nodes_are_stopped_partitioned_and_restarted() -> Result<()> {
     let mut cluster = TestCluster::start(3).await?;
     let db = cluster.connect().await?;

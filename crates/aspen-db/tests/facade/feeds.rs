@@ -209,6 +209,7 @@ async fn a_copy_outlasts_the_history_of_its_start() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn a_copy_starts_between_transactions_of_several_shards() -> Result<()> {
     let db = Aspen::memory_with_shards(4).await?;
     let write = async |db: Aspen, writer: u8| {

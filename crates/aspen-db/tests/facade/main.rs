@@ -102,6 +102,7 @@ async fn suite_remote_with_one_shard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn suite_remote_with_four_shards() {
     remote(3, 4).await;
 }

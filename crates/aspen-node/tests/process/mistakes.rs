@@ -103,6 +103,7 @@ fn meta_voters(status: &ClusterStatus) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_lost_voter_is_replaced_and_rejoins_after_all_of_its_peers() {
     let dirs = Dirs::new();
     let builder = |id| dirs.builder(id).configure(|config| config.replace_after_ms = 2_000);

@@ -93,6 +93,7 @@ impl StoreBuilder<TypeConfig, LogAdapter, StateAdapter, TempDir> for Overlapping
 }
 
 #[tokio::test]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn stores_on_disk_pass_while_a_leader_does_not_wait_for_its_own_syncs() {
     for node in 0..2 {
         Suite::test_all(Overlapping(node)).await.unwrap();

@@ -15,6 +15,7 @@ fn run(cluster: &ProcessCluster, arguments: &str) -> Result<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_a_watch_outlives_a_resize_and_the_leader() {
     let (mut cluster, endpoints) = cluster::<4>("--replication 3").await;
     let placed = keyspace(&cluster, |it| it.voters.len() == 3 && it.learners.len() == 1).await;

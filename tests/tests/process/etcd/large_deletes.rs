@@ -25,6 +25,7 @@ async fn fill_and_delete(endpoint: Endpoint, keys: usize) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn process_defragment_frees_a_large_delete_once_it_is_compacted() {
     let (_cluster, endpoints) = cluster::<2>("").await;
     // One of the gateways is on a follower.

@@ -86,6 +86,7 @@ fn count(ended: &[Ended], wanted: Fate) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn a_burst_that_fits_in_the_timeout_is_served() {
     let model = Model::new(1_000);
     let mut requests = model.burst(100_000);

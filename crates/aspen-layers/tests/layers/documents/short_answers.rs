@@ -161,6 +161,7 @@ async fn a_listing_takes_a_few_requests() {
 }
 
 #[tokio::test]
+#[ignore = "slow; `cargo xtask test --full` runs it"]
 async fn a_listing_continues_over_several_pages() {
     let (database, directories) = (store().1, aspen_layers::directory::DirectoryLayer::new());
     let mut paths = Vec::from_iter((0..2_100).map(|n| vec![n.to_string()]));
