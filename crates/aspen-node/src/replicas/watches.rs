@@ -11,6 +11,7 @@ mod previous;
 mod reply;
 mod round;
 mod session;
+mod sleepers;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -30,6 +31,7 @@ use parking_lot::Mutex;
 pub(crate) use self::counts::WATCHES_MAX;
 use self::counts::WatchCounts;
 use self::session::Session;
+use self::sleepers::Sleepers;
 use crate::base::core::Core;
 
 /// How long a session is kept without a poll. Above the longest wait of a poll, so that a client
@@ -49,6 +51,7 @@ type SessionKey = (GroupId, EndpointKey, u64);
 #[derive(Default)]
 pub(crate) struct Watches {
     sessions: Mutex<BTreeMap<SessionKey, Arc<Session>>>,
+    sleepers: Mutex<BTreeMap<GroupId, Arc<Sleepers>>>,
     /// Watches of all sessions.
     count: Arc<AtomicUsize>,
     /// Set when the node stops. A poll that waited then would keep the node's port in use.
@@ -69,7 +72,8 @@ impl Watches {
             _ => self.find(key)?,
         };
         self.make_room_for_watches(&session.counts, poll.add.len());
-        session.poll(group, poll).await
+        let sleepers = self.sleepers.lock().entry(group.id()).or_default().clone();
+        session.poll(group, &sleepers, poll).await
     }
 
     /// Counts the sessions that could not be evicted.
@@ -87,6 +91,7 @@ impl Watches {
 
     /// Ends the sessions of a closed replica, so that their clients move on at once.
     pub(crate) fn close_group(&self, group: GroupId) {
+        self.sleepers.lock().remove(&group);
         let mut sessions = self.sessions.lock();
         sessions.extract_if(.., |key, _| key.0 == group).for_each(|(_, session)| session.close());
     }

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_core::runtime::memory::{OutOfMemory, RequestMemory};
-use aspen_core::runtime::{self, Elapsed, Instant};
+use aspen_core::runtime::{self, Elapsed, Instant, watch};
 use aspen_core::{
-    InvalidRequest, Revision, WATCH_SESSION_WATCHES_MAX, WATCH_WAIT_MS_MAX, WatchAdd, WatchError,
-    WatchId, WatchPoll, WatchPollError, WatchPosition, WatchReply,
+    InvalidRequest, KeyRange, Revision, WATCH_SESSION_WATCHES_MAX, WATCH_WAIT_MS_MAX, WatchAdd,
+    WatchError, WatchId, WatchPoll, WatchPollError, WatchPosition, WatchReply,
 };
 use aspen_raft::Group;
 use parking_lot::Mutex;
@@ -18,10 +18,14 @@ use super::counts::{WatchCounts, too_many};
 use super::index::{WatchIndex, Watcher};
 use super::reply::{REPLY_BYTES, ReplyBuilder};
 use super::round;
+use super::sleepers::{Sleeper, Sleepers};
 
 /// How long a poll waits for those before it, once they are due. When one of them is lost, so is
 /// the session.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A session with more watches sleeps on one range that includes them all.
+const SLEEPING_RANGES_MAX: usize = 16;
 
 /// A session of one client with one group.
 pub(super) struct Session {
@@ -129,6 +133,7 @@ impl Session {
     pub(super) async fn poll(
         &self,
         group: &Group,
+        sleepers: &Sleepers,
         poll: WatchPoll,
     ) -> Result<WatchReply, WatchPollError> {
         *self.polled.lock() = runtime::now();
@@ -148,7 +153,7 @@ impl Session {
         state.add_all(group, poll.add, &mut reply).await?;
         let mut quiet = true;
         loop {
-            let mut revisions = group.state().revisions();
+            let revisions = group.state().revisions();
             let later = self.arrived.notified();
             tokio::pin!(later);
             later.as_mut().enable();
@@ -164,7 +169,8 @@ impl Session {
                 tokio::task::yield_now().await;
                 continue;
             }
-            let moved = runtime::timeout(left, wait_for(revisions.changed(), later)).await;
+            let moved = state.wait(group, sleepers, revisions, later, left).await;
+            quiet &= group.state().revision() == newest;
             match moved {
                 Ok(true) => quiet = false,
                 Ok(false) => break,
@@ -182,20 +188,46 @@ impl Session {
     }
 }
 
-/// Waits for the first of both; returns whether it was a change of the state.
-async fn wait_for<E>(
-    moved: impl Future<Output = Result<(), E>>,
-    later: impl Future<Output = ()>,
-) -> bool {
-    tokio::pin!(moved);
-    tokio::select! {
-        biased;
-        () = later => false,
-        result = &mut moved => result.is_ok(),
-    }
-}
-
 impl SessionState {
+    /// Waits for a change that may concern a watch, and then returns `true`, or for `later`.
+    async fn wait(
+        &mut self,
+        group: &Group,
+        sleepers: &Sleepers,
+        mut revisions: watch::Receiver<Revision>,
+        later: impl Future<Output = ()>,
+        limit: Duration,
+    ) -> Result<bool, Elapsed> {
+        let sleeper = sleepers.add(self.sleeping_ranges(), &self.front);
+        let moved = async {
+            match &sleeper {
+                Some(sleeper) => sleeper.sleep(group).await,
+                None => revisions.changed().await.is_ok(),
+            }
+        };
+        let first = async {
+            tokio::select! {
+                biased;
+                () = later => false,
+                is_open = moved => is_open,
+            }
+        };
+        let moved = runtime::timeout(limit, first).await;
+        if let Some(through) = sleeper.as_ref().map(Sleeper::unchanged_through) {
+            self.front = through.max(self.front.clone());
+        }
+        moved
+    }
+
+    /// Returns no ranges while a watch is unsynced, because that waits for a revision.
+    fn sleeping_ranges(&self) -> Vec<KeyRange> {
+        match self.watchers.len() {
+            _ if !self.unsynced.is_empty() => Vec::new(),
+            ..=SLEEPING_RANGES_MAX => self.watchers.values().map(|it| it.range.clone()).collect(),
+            _ => Vec::from_iter(self.synced.hull()),
+        }
+    }
+
     async fn add_all(
         &mut self,
         group: &Group,
