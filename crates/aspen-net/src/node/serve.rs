@@ -5,10 +5,11 @@ use std::sync::Arc;
 use aspen_core::runtime::memory::Budget;
 use aspen_core::runtime::trace::LogLimit;
 use aspen_core::{Caller, NodeId, PeerHandler, RequestHandler, runtime};
+use bytes::Bytes;
 use iroh::Endpoint;
 use iroh::endpoint::{Connection, Incoming, ServerConfig};
 use irpc::WithChannels;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::access::hello::{Admitted, Refusal, receive_hello};
 use crate::access::join::receive_join;
@@ -30,8 +31,9 @@ use crate::node::ticket_quota::TicketQuotas;
 use crate::protocol::{ClientService, PeerMessage, PeerService, Protocol};
 use crate::{NetTimings, RateLimits};
 
-/// How many handshakes may run at a time; further connections are refused, which their callers
-/// see at once. A handshake costs CPU, so more would only make all of them time out.
+/// How many handshakes of members may run at a time, and again of others. Further connections are
+/// refused, which their callers see at once. A handshake costs CPU, so more would only make all of
+/// them time out.
 const HANDSHAKES_MAX: usize = 256;
 
 /// How many joins may run at a time, including those of peers that have not proved the cookie yet.
@@ -78,6 +80,7 @@ impl Budgets {
 /// Limits on what may run at a time.
 pub(crate) struct Limits {
     handshakes: Arc<Semaphore>,
+    member_handshakes: Arc<Semaphore>,
     connections: Arc<Semaphore>,
     joins: Arc<Semaphore>,
 }
@@ -89,9 +92,18 @@ impl Limits {
             |permits: usize| Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS)));
         Self {
             handshakes: semaphore(HANDSHAKES_MAX),
+            member_handshakes: semaphore(HANDSHAKES_MAX),
             connections: semaphore(connections_max),
             joins: semaphore(JOINS_MAX),
         }
+    }
+
+    /// The clients that return to a restarted node must not keep its peers from reaching it.
+    fn start_handshake(&self, offered: &[Bytes]) -> Option<OwnedSemaphorePermit> {
+        let mut protocols = offered.iter().filter_map(|alpn| Protocol::from_alpn(alpn));
+        let is_member = protocols.any(Protocol::is_members_only);
+        let permits = if is_member { &self.member_handshakes } else { &self.handshakes };
+        Arc::clone(permits).try_acquire_owned().ok()
     }
 }
 
@@ -111,7 +123,7 @@ impl Server {
                 continue;
             };
             let is_quiet = offered.iter().any(|protocol| protocol == QUIET_ALPN);
-            let Ok(permit) = Arc::clone(&self.limits.handshakes).try_acquire_owned() else {
+            let Some(permit) = self.limits.start_handshake(&offered) else {
                 self.connections.count_rejected();
                 incoming.refuse();
                 continue;
@@ -263,5 +275,20 @@ async fn answer_peer(handler: Arc<dyn PeerHandler>, from: NodeId, message: PeerM
         PeerMessage::Calls(WithChannels { rx, tx, .. }) => {
             call_service::serve_calls(handler, from, rx, tx).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_cannot_use_up_the_handshakes_of_members() {
+        let limits = Limits::new(1);
+        let start = |protocol: Protocol| limits.start_handshake(&[protocol.alpn().into()]);
+        let running = Vec::from_iter(std::iter::from_fn(|| start(Protocol::Client)));
+        assert_eq!(running.len(), HANDSHAKES_MAX);
+        assert!(start(Protocol::Join).is_none());
+        assert!(start(Protocol::Consensus).is_some() && start(Protocol::Bulk).is_some());
     }
 }
