@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use aspen_core::{Key, runtime};
+use aspen_core::{Key, Revision, runtime};
 use parking_lot::RwLockWriteGuard;
 use rusqlite::Connection;
 use tokio::sync::oneshot;
@@ -60,6 +60,8 @@ pub(crate) struct Flusher {
     chunks_owed: usize,
     /// Pages that flushes have written since the timer last asked for one.
     recent_pages: usize,
+    /// The state's revision when maintenance last began.
+    maintained_at: Revision,
     /// Removes what was kept for pins that have ended.
     pin_cleanup: PinCleanup,
 }
@@ -73,6 +75,7 @@ impl Flusher {
             writeback,
             chunks_owed: 0,
             recent_pages: 0,
+            maintained_at: Revision::ZERO,
             pin_cleanup: PinCleanup::new(),
         }
     }
@@ -86,8 +89,11 @@ impl Flusher {
         run_at_priority(is_urgent, || jobs.drain(..).for_each(|job| self.run(&core, job)));
         let is_quiet = is_due && std::mem::take(&mut self.recent_pages) < QUIET_FLUSH_PAGES;
         let traffic = if is_quiet { Traffic::Quiet } else { Traffic::Busy };
-        // No write needs the merges of a quiet state, so reads come first.
-        run_at_priority(is_urgent && !is_quiet, || self.maintain_and_report(&core, traffic));
+        let revision = *core.revisions.borrow();
+        let is_written = std::mem::replace(&mut self.maintained_at, revision) != revision;
+        // Reads come before the maintenance that no write needs.
+        let is_needed = !is_quiet && (is_written || self.chunks_owed > 0);
+        run_at_priority(is_urgent && is_needed, || self.maintain_and_report(&core, traffic));
     }
 
     fn maintain_and_report(&mut self, core: &StateCore, traffic: Traffic) {

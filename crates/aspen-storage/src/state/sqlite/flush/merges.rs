@@ -49,12 +49,16 @@ impl Maintenance<'_> {
     }
 
     /// Other jobs wait for one merge, so that merges progress under any load, and for overdue ones.
+    /// When writes to a large state end, the rest is left to a step at low priority.
     fn merge_all(&self, traffic: Traffic, expired: ExpiredThrough) -> Result<(), StateError> {
-        let mut bytes = 0;
+        let (mut bytes, mut seen) = (0, Revision::ZERO);
         while self.has_room()? {
             let is_awaited = || traffic == Traffic::Closing || self.core.has_flush_jobs();
+            let revision = *self.core.revisions.borrow();
+            let has_paused = std::mem::replace(&mut seen, revision) == revision && bytes > 0;
             let urgency = match traffic {
                 _ if bytes >= STEP_BYTES || (bytes > 0 && is_awaited()) => Urgency::Overdue,
+                Traffic::Busy if has_paused && self.core.is_large() => Urgency::Overdue,
                 Traffic::Quiet => Urgency::Idle,
                 Traffic::Busy | Traffic::Closing => Urgency::Due,
             };

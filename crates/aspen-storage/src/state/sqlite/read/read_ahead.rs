@@ -6,6 +6,7 @@ use aspen_core::{KeyRange, Projection, Revision, ScanOrder, ScanPage, ScanReques
 use bytes::Bytes;
 use parking_lot::RwLock;
 
+use super::pool::KeyLookup;
 use super::scan::LazyView;
 use super::view::DiskView;
 use crate::state::StateError;
@@ -29,15 +30,19 @@ const READS_PER_EVICTION: u64 = 64;
 /// How many blocks are read for one page.
 const PAGE_BLOCKS_MAX: usize = 32;
 
-/// Caches the neighbours of a key that was read at a revision.
-pub(super) fn around_key(
+/// Caches the neighbours of the keys that one batch of jobs has read.
+///
+/// A block costs as much as dozens of lookups, and the whole batch waits for it. A large state
+/// needs so many blocks that it gets only one in each batch.
+pub(super) fn around_keys<'a>(
     core: &StateCore,
     view: &DiskView<'_>,
-    key: &[u8],
-    at: Revision,
+    keys: impl Iterator<Item = &'a KeyLookup>,
 ) -> Result<(), StateError> {
-    let is_worth_it = at >= view.revision && should_cache(core);
-    if is_worth_it { cache_block(&core.memtable, view, key) } else { Ok(()) }
+    let blocks_max = if core.is_large() { 1 } else { usize::MAX };
+    keys.filter(|lookup| lookup.at >= view.revision && should_cache(core))
+        .take(blocks_max)
+        .try_for_each(|lookup| cache_block(&core.memtable, view, lookup.key.as_bytes()))
 }
 
 fn should_cache(core: &StateCore) -> bool {
