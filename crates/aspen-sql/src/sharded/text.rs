@@ -116,14 +116,16 @@ impl ShardedSql {
 
 impl QueryText {
     pub(super) fn new(query: &str, parameters: &SqlParameters) -> Self {
-        Self { paths: compared_paths(query, parameters), ..Self::without_paths(query, parameters) }
+        let (sorted, paths) = (SortedTerms::of(query), ComparedPath::all_in(query, parameters));
+        Self { sorted, paths, ..Self::without_terms(query, parameters) }
     }
 
-    fn without_paths(query: &str, parameters: &SqlParameters) -> Self {
+    /// Leaves `sorted` and `paths` empty.
+    pub(super) fn without_terms(query: &str, parameters: &SqlParameters) -> Self {
         let tokens = tokenize(query, parameters);
         let comparisons = comparisons(&tokens);
         let scopes = tokens.iter().filter(|token| token.is(&["SELECT", "NATURAL"])).count();
-        let (sorted, paths) = (SortedTerms::of(query), Vec::new());
+        let (sorted, paths) = Default::default();
         Self { names: names(&tokens), tokens, comparisons, shares_names: scopes > 1, sorted, paths }
     }
 
@@ -250,26 +252,16 @@ fn comparisons(tokens: &[SqlToken]) -> BTreeSet<SimpleComparison> {
     comparisons
 }
 
-/// Finds the comparisons of a query in which each term with a JSON path is a single name.
-fn compared_paths(query: &str, parameters: &SqlParameters) -> Vec<ComparedPath> {
-    let Some((query, terms)) = ComparedPath::with_names(query) else { return Vec::new() };
-    let of_comparison = |SimpleComparison { left, right, is_ordering }| match (left, right) {
-        (SqlToken::Name(name, _), SqlToken::Literal(flags) | SqlToken::Parameter(flags)) => {
-            ComparedPath::new(terms.get(&name)?, flags, is_ordering)
-        }
-        _ => None,
-    };
-    let comparisons = QueryText::without_paths(&query, parameters).comparisons_of_sources(|_| true);
-    comparisons.into_iter().filter_map(of_comparison).collect()
-}
-
 /// Refuses an order between a key's value and a number, which SQLite would compare as text.
 pub(crate) fn refuse_number_against_value(
     query: &str,
     parameters: &SqlParameters,
     has_other_tables: bool,
 ) -> Result<(), SqlError> {
-    let text = QueryText::new(query, parameters);
+    if !query.as_bytes().windows(5).any(|word| word.eq_ignore_ascii_case(b"value")) {
+        return Ok(());
+    }
+    let text = QueryText::without_terms(query, parameters);
     let views =
         Vec::from_iter(["kv", "kv_raw", "kv_history"].into_iter().flat_map(|it| text.aliases(it)));
     let has_other_values = has_other_tables

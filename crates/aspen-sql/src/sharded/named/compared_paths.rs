@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::SqlParameters;
 use rusqlite::types::ValueRef;
 use serde_json::Value as Json;
 
-use super::super::text::{NUMBER, is_name, token_texts, type_flags};
+use super::super::text::{
+    NUMBER, QueryText, SimpleComparison, SqlToken, is_name, token_texts, type_flags,
+};
 use super::ambiguities::{advice, text_types};
 use super::sorted_terms::QueryTokens;
 
@@ -13,7 +16,7 @@ use super::sorted_terms::QueryTokens;
 const BEFORE_TERMS: [&str; 8] = ["SELECT", "WHERE", "ON", "HAVING", "WHEN", "AND", "OR", "NOT"];
 
 /// A column and a JSON path in it.
-pub(in crate::sharded) type PathTerm = (String, String);
+type PathTerm = (String, String);
 
 /// A term such as `doc ->> 'a.b'` that is compared with a constant.
 pub(in crate::sharded) struct ComparedPath {
@@ -27,10 +30,21 @@ pub(in crate::sharded) struct ComparedPath {
 }
 
 impl ComparedPath {
+    /// Finds the comparisons of a query in which each term with a JSON path is a single name.
+    pub(in crate::sharded) fn all_in(query: &str, parameters: &SqlParameters) -> Vec<Self> {
+        let Some((query, terms)) = Self::with_names(query) else { return Vec::new() };
+        let of_comparison = |SimpleComparison { left, right, is_ordering }| match (left, right) {
+            (SqlToken::Name(name, _), SqlToken::Literal(flags) | SqlToken::Parameter(flags)) => {
+                Self::new(terms.get(&name)?, flags, is_ordering)
+            }
+            _ => None,
+        };
+        let text = QueryText::without_terms(&query, parameters);
+        text.comparisons_of_sources(|_| true).into_iter().filter_map(of_comparison).collect()
+    }
+
     /// Replaces each term of a query by a name. Returns `None` if it has none.
-    pub(in crate::sharded) fn with_names(
-        query: &str,
-    ) -> Option<(String, BTreeMap<String, PathTerm>)> {
+    fn with_names(query: &str) -> Option<(String, BTreeMap<String, PathTerm>)> {
         (query.contains("->") || query.contains('$')).then_some(())?;
         let tokens = QueryTokens(token_texts(query).into_iter().map(|(_, text)| text).collect());
         let found = (2..tokens.0.len()).filter_map(|at| Some((at, tokens.path_at(at)?)));
@@ -66,7 +80,7 @@ impl ComparedPath {
     }
 
     /// Describes a comparison with a constant that has these type flags.
-    pub(in crate::sharded) fn new(term: &PathTerm, flags: u8, is_ordering: bool) -> Option<Self> {
+    fn new(term: &PathTerm, flags: u8, is_ordering: bool) -> Option<Self> {
         let (column, path) = term.clone();
         let refused = match flags {
             NUMBER => text_types(is_ordering),
