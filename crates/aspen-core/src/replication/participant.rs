@@ -227,6 +227,35 @@ pub trait Shards: Send + Sync {
 }
 
 impl WriteError {
+    /// Returns the error of a write that was not sent because a read before it failed.
+    #[doc(hidden)]
+    pub fn after_read(error: ReadError) -> Self {
+        Self::not_applied(match error {
+            ReadError::NotLeader(hint) => WriteFailure::NotLeader(hint),
+            ReadError::NoSuchGroup(group) => WriteFailure::NoSuchGroup(group),
+            ReadError::Overloaded(detail) => WriteFailure::Overloaded(detail),
+            ReadError::Timeout(detail) => WriteFailure::Timeout(detail),
+            ReadError::Invalid(error) => WriteFailure::Invalid(error),
+            ReadError::Denied(detail) => WriteFailure::Denied(detail),
+            ReadError::Bug(detail) => WriteFailure::Bug(detail),
+            ReadError::ShardUnavailable { shard, detail } => {
+                WriteFailure::ShardUnavailable { shard, detail }
+            }
+            ReadError::LockHeld(held) => WriteFailure::Rejected(Rejection::LockHeld(held)),
+            ReadError::Moved(moved) => WriteFailure::Moved(moved),
+            ReadError::Compacted { requested, horizon } => {
+                WriteFailure::Rejected(Rejection::Compacted { requested, horizon })
+            }
+            ReadError::FutureRevision { requested, current } => {
+                WriteFailure::Rejected(Rejection::FutureRevision { requested, current })
+            }
+            ReadError::TooManyShards { .. } => WriteFailure::Bug(error.to_string()),
+            ReadError::Unavailable(_) | ReadError::Corrupt(_) => {
+                WriteFailure::Unavailable(error.to_string())
+            }
+        })
+    }
+
     /// Converts the error of a [`Shards::snapshot`] or [`Shards::validate`] for the read that
     /// needed it.
     pub fn into_read_error(self) -> ReadError {

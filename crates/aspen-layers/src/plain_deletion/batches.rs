@@ -57,9 +57,8 @@ impl Deleted {
         store: &dyn KeyValueStore,
         mut range: KeyRange,
     ) -> Result<Option<KeyRange>, WriteError> {
-        let unavailable = |error| WriteFailure::Unavailable(format!("{error}"));
         let listed = first_keys(store, range.clone(), SCAN_RESULTS_MAX).await;
-        let (_, rest) = listed.map_err(unavailable).map_err(WriteError::not_applied)?;
+        let (_, rest) = listed.map_err(WriteError::after_read)?;
         range.end = rest.as_ref().map(|rest| rest.start.clone()).or(range.end);
         let batch = Self::from(&store.write(WriteCommand::DeleteRange { range }).await?);
         *self = Self { count: self.count + batch.count, ..batch };

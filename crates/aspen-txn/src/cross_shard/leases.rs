@@ -22,7 +22,6 @@ use parking_lot::Mutex;
 
 use super::lease_home::is_outage;
 use super::lock_waiting_store::LockWaitingStore;
-use super::shards::to_write_error;
 use super::{CrossShardStore, keep_alive};
 use crate::error::has_lost_session;
 use crate::pin::is_already_ended;
@@ -177,7 +176,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
     ) -> Result<bool, WriteError> {
         let home = self.home_of(lease);
         let status = self.pins_of(home)?.time_to_live(lease, false).await;
-        let Some(status) = status.map_err(to_write_error)? else { return Ok(false) };
+        let Some(status) = status.map_err(WriteError::after_read)? else { return Ok(false) };
         let elsewhere = shards.into_iter().filter(|shard| *shard != home);
         let grants: Vec<_> =
             elsewhere.map(|shard| self.grant_copy(lease, shard, status.ttl_ms)).collect();
@@ -217,7 +216,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
 
     async fn is_in_force(&self, lease: LeaseId) -> Result<bool, WriteError> {
         let status = self.pins_of(self.home_of(lease))?.time_to_live(lease, false).await;
-        Ok(status.map_err(to_write_error)?.is_some())
+        Ok(status.map_err(WriteError::after_read)?.is_some())
     }
 
     /// Returns how many keys were deleted. A copy that cannot be reached expires later.
@@ -312,7 +311,7 @@ impl<S: Participant + ?Sized + 'static> Leases for CrossShardStore<S> {
         match chosen {
             Some(lease) => self.pins_of(self.home_of(lease))?.grant(chosen, ttl_ms).await,
             None => {
-                let lease = self.draw_lease().await.map_err(to_write_error)?;
+                let lease = self.draw_lease().await.map_err(WriteError::after_read)?;
                 self.grant_drawn(lease, ttl_ms).await
             }
         }

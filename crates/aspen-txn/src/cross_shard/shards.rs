@@ -117,7 +117,8 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         shard: ShardId,
         part: Transaction,
     ) -> Result<TransactionOutcome, WriteError> {
-        let store = self.routed.shard(shard).ok_or_else(|| to_write_error(no_shard(shard)))?;
+        let store =
+            self.routed.shard(shard).ok_or_else(|| WriteError::after_read(no_shard(shard)))?;
         let attached = attached([(shard, &part)]);
         let outcome = match attached.is_empty() {
             true => store.write(WriteCommand::Transaction(part)).await,
@@ -168,7 +169,8 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         let mut lock_wait = LockWait::new(self.coordinator.options());
         loop {
             let answer = participant.validate(reads.clone()).await;
-            let answer = answer.map_err(|error| to_write_error(read_error_in(shard, error)))?;
+            let answer =
+                answer.map_err(|error| WriteError::after_read(read_error_in(shard, error)))?;
             let rejection = match answer {
                 Validation::Unchanged => return Ok(()),
                 Validation::Refused(rejection) => rejection,
@@ -341,32 +343,4 @@ pub(super) fn write_error_in(shard: ShardId, error: WriteError) -> WriteError {
         failure => failure,
     };
     WriteError { failure, ..error }
-}
-
-/// The error of a write that was not sent because a read before it failed.
-pub(super) fn to_write_error(error: ReadError) -> WriteError {
-    WriteError::not_applied(match error {
-        ReadError::NotLeader(hint) => WriteFailure::NotLeader(hint),
-        ReadError::NoSuchGroup(group) => WriteFailure::NoSuchGroup(group),
-        ReadError::Overloaded(detail) => WriteFailure::Overloaded(detail),
-        ReadError::Timeout(detail) => WriteFailure::Timeout(detail),
-        ReadError::Invalid(error) => WriteFailure::Invalid(error),
-        ReadError::Denied(detail) => WriteFailure::Denied(detail),
-        ReadError::Bug(detail) => WriteFailure::Bug(detail),
-        ReadError::ShardUnavailable { shard, detail } => {
-            WriteFailure::ShardUnavailable { shard, detail }
-        }
-        ReadError::LockHeld(held) => WriteFailure::Rejected(Rejection::LockHeld(held)),
-        ReadError::Moved(moved) => WriteFailure::Moved(moved),
-        ReadError::Compacted { requested, horizon } => {
-            WriteFailure::Rejected(Rejection::Compacted { requested, horizon })
-        }
-        ReadError::FutureRevision { requested, current } => {
-            WriteFailure::Rejected(Rejection::FutureRevision { requested, current })
-        }
-        ReadError::TooManyShards { .. } => WriteFailure::Bug(error.to_string()),
-        ReadError::Unavailable(_) | ReadError::Corrupt(_) => {
-            WriteFailure::Unavailable(error.to_string())
-        }
-    })
 }

@@ -13,7 +13,6 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use super::CrossShardStore;
 use super::lock_wait::lock_of;
-use super::shards::to_write_error;
 use crate::shard_access::Revisions;
 
 /// How often to read the revisions and validate them without locks. If writes interfere each time,
@@ -36,7 +35,10 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
     ) -> Result<Revisions, WriteError> {
         if let ([range], [_]) = (keys.ranges(), owners) {
             // A shard serves a scan at a revision that is a state of its whole range.
-            return self.revisions(range, owners, &Revisions::new()).await.map_err(to_write_error);
+            return self
+                .revisions(range, owners, &Revisions::new())
+                .await
+                .map_err(WriteError::after_read);
         }
         for _ in 0..UNLOCKED_ATTEMPTS {
             let found = self.newest_revisions(owners).await?;
@@ -129,7 +131,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         if keys.ranges().len() <= runtime::limit("EXACT_RANGES_MAX", EXACT_RANGES_MAX, 1) {
             return Ok(keys.clone());
         }
-        let readable = self.readable_keys().await.map_err(to_write_error)?;
+        let readable = self.readable_keys().await.map_err(WriteError::after_read)?;
         let place =
             |range: &KeyRange| readable.ranges().partition_point(|own| own.start <= range.start);
         Ok(keys.ranges().chunk_by(|a, b| place(a) == place(b)).filter_map(covering).collect())
@@ -175,7 +177,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
 
     async fn revision_of(&self, shard: ShardId) -> Result<(ShardId, Revision), WriteError> {
         let read = self.read_keys_of_shard(shard, Vec::new(), Consistency::Linearizable).await;
-        read.map(|(shard, revision, _)| (shard, revision)).map_err(to_write_error)
+        read.map(|(shard, revision, _)| (shard, revision)).map_err(WriteError::after_read)
     }
 }
 

@@ -11,7 +11,6 @@ use aspen_core::{
 use super::CrossShardStore;
 use super::commit::{Parts, Results};
 use super::lock_wait::LockWait;
-use super::shards::to_write_error;
 use super::split::SplitTransaction;
 
 /// How many keys fit into one read, whatever their values.
@@ -115,7 +114,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
             Err(ReadError::Invalid(_)) => self.compare(&by_key, LARGE_KEYS_PER_READ).await,
             compared => compared,
         };
-        compared.map_err(to_write_error)
+        compared.map_err(WriteError::after_read)
     }
 
     /// Evaluates compares, which are grouped by key.
