@@ -81,9 +81,11 @@ pub(crate) fn find_separator(input: &Input, style: TableStyle) -> Result<u8, Str
 
 /// Returns whether a header and all rows have the same number of `|`. Markdown begins with one.
 fn is_piped(input: &Input, style: TableStyle) -> bool {
+    if !style.has_header || input.start.starts_with(b"|") {
+        return false;
+    }
     let widths = widths(input, Layout::Table(LineEnds::of(&input.start), style), false);
-    let is_regular = widths.len() > 1 && widths.iter().all(|it| *it > 1 && *it == widths[0]);
-    style.has_header && is_regular && !input.start.starts_with(b"|")
+    widths.len() > 1 && widths.iter().all(|it| *it > 1 && *it == widths[0])
 }
 
 /// Returns the separator of most rows, unless the first two rows agree on one.

@@ -46,6 +46,8 @@ async fn unambiguous_files_need_no_flag() {
         ("id,n\n1,$5\n2,$6\nTotal,$11\n", json!([{"id": 1, "n": "$5"}, {"id": 2, "n": "$6"}])),
         ("a,n\nTotal,1\nTotal,1\n", json!([{"a": "Total", "n": 1}, {"a": "Total", "n": 1}])),
         ("land,2019,2021\nNL,17,18\n", json!([{"land": "NL", "2019": 17, "2021": 18}])),
+        ("Weight (kg)\n3.10\n2.7\n", json!([{"Weight (kg)": 3.1}, {"Weight (kg)": 2.7}])),
+        ("height\n1.1\n1.20\n", json!([{"height": 1.1}, {"height": 1.2}])),
         ("cost\n9.5\n3.10\n", json!([{"cost": 9.5}, {"cost": 3.1}])),
         ("a,n\nx,2\nTotal sales,2\nnote,\n", json!([{"a": "x", "n": 2}, {"a": "note", "n": null}])),
         ("name,0.5\napi,12.5\n", json!([{"name": "api", "0.5": 12.5}])),

@@ -9,6 +9,11 @@ const MINOR_VERSION_MAX: &str = "30";
 const PRODUCTS: &str =
     "api firmware go kernel kubernetes node os perl php py python ruby rust sdk ver";
 
+/// A column whose name has a word that ends like one of these holds quantities.
+const QUANTITIES: &str = "amount area avg balance cost depth discount distance duration fee height \
+    kg km length margin mass mean percent price quantity qty rate rating ratio revenue salary \
+    score size speed tax temp temperature total value volume weight width";
+
 #[derive(Debug, Default)]
 pub(super) struct VersionEvidence {
     /// `3.10`.
@@ -38,7 +43,7 @@ impl VersionEvidence {
     }
 
     pub(super) fn shows_versions(&self, name: &str) -> bool {
-        let is_named = has_word(name, &["version", "release", "code"])
+        let is_named = has_word(name, "version release code")
             || !self.has_decimal
                 && PRODUCTS.split(' ').any(|product| product.eq_ignore_ascii_case(name.trim()));
         let has_pair = self.with_final_zero & self.with_one_digit != 0;
@@ -51,13 +56,13 @@ impl VersionEvidence {
         self.with_zero.as_ref().filter(|_| {
             (self.with_final_zero != 0 && self.with_one_digit != 0)
                 && !self.has_decimal
-                && !has_word(name, &["price", "cost", "amount", "rate", "total", "fee", "value"])
+                && !has_word(name, QUANTITIES)
         })
     }
 }
 
-fn has_word(name: &str, ends: &[&str]) -> bool {
+fn has_word(name: &str, ends: &str) -> bool {
     let name = name.to_lowercase();
     let mut words = name.split(|character: char| !character.is_alphabetic());
-    words.any(|word| ends.iter().any(|end| word.ends_with(end)))
+    words.any(|word| ends.split(' ').any(|end| word.ends_with(end)))
 }
