@@ -23,6 +23,7 @@ use super::memtable::layers::{FrozenLayer, Memtable};
 use super::memtable::limits::MemoryLimits;
 use super::options::StateOptions;
 use super::read::disk_waits::DiskWaits;
+use super::read::read_ahead::ReadAheadPause;
 use crate::state::{GroupState, LeaseFeed, SnapshotFile, StateError, StateSize};
 
 /// Shared by the apply thread, the flush thread, the readers and the callers.
@@ -65,6 +66,7 @@ pub(super) struct StateCore {
     /// How many of them belong to the read pool.
     pub(super) pool_connections: AtomicUsize,
     pub(super) disk_waits: DiskWaits,
+    pub(super) read_ahead_pause: ReadAheadPause,
     /// Held while this state machine owns the directory. Dropped after the applier.
     pub(super) lock: Mutex<Option<File>>,
     pub(super) flush_queue: OnceLock<mpsc::WeakSender<FlushJob>>,

@@ -103,6 +103,7 @@ pub(super) fn open(
         connections: OpenConnections::new(),
         pool_connections: 0.into(),
         disk_waits: DiskWaits::default(),
+        read_ahead_pause: Default::default(),
         lock: Mutex::new(Some(lock)),
         flush_queue: OnceLock::new(),
         damage: OnceLock::new(),

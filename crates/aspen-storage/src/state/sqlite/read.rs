@@ -5,7 +5,7 @@ mod deleted_run;
 pub(crate) mod disk_waits;
 pub(crate) mod pinned;
 pub(crate) mod pool;
-mod read_ahead;
+pub(super) mod read_ahead;
 pub(crate) mod reader;
 pub(crate) mod scan;
 pub(crate) mod view;

@@ -2,11 +2,11 @@
 
 use std::num::NonZeroU64;
 
+use aspen_core::runtime::Instant;
 use aspen_core::{KeyRange, Projection, Revision, ScanOrder, ScanPage, ScanRequest, runtime};
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
-use super::pool::KeyLookup;
 use super::scan::LazyView;
 use super::view::DiskView;
 use crate::state::StateError;
@@ -30,19 +30,33 @@ const READS_PER_EVICTION: u64 = 64;
 /// How many blocks are read for one page.
 const PAGE_BLOCKS_MAX: usize = 32;
 
-/// Caches the neighbours of the keys that one batch of jobs has read.
-///
-/// A block costs as much as dozens of lookups, and the whole batch waits for it. A large state
-/// needs so many blocks that it gets only one in each batch.
-pub(super) fn around_keys<'a>(
+/// After a block for a lookup, a large state pauses this many times as long as that took. A block
+/// costs as much as dozens of lookups, and filling such a cache at once would stall them.
+const PAUSE_FACTOR: u32 = 20;
+
+/// The end of that pause. A reader holds the lock while it reads the block.
+#[derive(Debug, Default)]
+pub(crate) struct ReadAheadPause(Mutex<Option<Instant>>);
+
+/// Caches the neighbours of a key that was read at a revision.
+pub(super) fn around_key(
     core: &StateCore,
     view: &DiskView<'_>,
-    keys: impl Iterator<Item = &'a KeyLookup>,
+    key: &[u8],
+    at: Revision,
 ) -> Result<(), StateError> {
-    let blocks_max = if core.is_large() { 1 } else { usize::MAX };
-    keys.filter(|lookup| lookup.at >= view.revision && should_cache(core))
-        .take(blocks_max)
-        .try_for_each(|lookup| cache_block(&core.memtable, view, lookup.key.as_bytes()))
+    if at < view.revision || !should_cache(core) {
+        return Ok(());
+    }
+    if !core.is_large() {
+        return cache_block(&core.memtable, view, key);
+    }
+    let began = runtime::now();
+    let end = core.read_ahead_pause.0.try_lock().filter(|end| end.is_none_or(|end| end <= began));
+    let Some(mut end) = end else { return Ok(()) };
+    let cached = cache_block(&core.memtable, view, key);
+    *end = Some(runtime::now() + runtime::elapsed(began) * PAUSE_FACTOR);
+    cached
 }
 
 fn should_cache(core: &StateCore) -> bool {

@@ -99,13 +99,16 @@ impl Reader {
         let result = self.with_view(|core, view| {
             let disk_revision = core.memtable.read().disk_revision;
             let view = view.covering(disk_revision)?;
-            answers.extend(jobs[answers.len()..].iter().map(|job| read_keys(core, view, job)));
-            let found = jobs.iter().flat_map(|job| &job.wanted).zip(answers.iter().flatten());
-            let small = found.filter(|(_, found)| fits_a_block(found));
-            read_ahead::around_keys(core, view, small.map(|(lookup, _)| lookup))
+            for job in &jobs[answers.len()..] {
+                let found = read_keys(core, view, job);
+                for (wanted, _) in job.wanted.iter().zip(&found).filter(|(_, it)| fits_a_block(it))
+                {
+                    read_ahead::around_key(core, view, wanted.key.as_bytes(), wanted.at)?;
+                }
+                answers.push(found);
+            }
+            Ok(())
         });
-        // If only the read-ahead has failed, no caller gets the error.
-        let result = result.map_err(|error| self.core.note_error(error));
         let mut answers = answers.into_iter();
         for KeysJob { wanted, reply, .. } in jobs {
             let failed = || match &result {
