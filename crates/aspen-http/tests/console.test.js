@@ -220,7 +220,7 @@ test("tables and documents are paged, and their keys carry a warning", async (t)
     const { rows } = await api.ok("POST sql", { query: "SELECT shard, revision FROM kv_state" });
     await cluster.aspen(`compact ${rows.map(({ shard, revision }) => `${shard}:${revision}`)}`);
     await press("Next page");
-    await see("k059", `51–60 of 60 ${noun}`);
+    await see("k059", `51–60 of 60 ${noun}`, "earlier pages has expired");
   }
   await enter("From key", '["k058"]');
   await see('["k059",1]', "2 rows");

@@ -70,10 +70,10 @@ export async function documentsView({ namespace, params, signal }) {
 }
 
 /**
- * @param {{documents: Found[], cursor: string | null}} page
+ * @param {{documents: Found[], cursor: string | null, isNewer?: boolean}} page
  * @param {import("../route.js").Parameters} params
  */
-function results({ documents, cursor }, params) {
+function results({ documents, cursor, isNewer }, params) {
   if (!documents.length)
     return empty("No matching documents", "Strings in a filter need double quotes.");
   const repeatsId = documents.every(({ id, document }) =>
@@ -102,5 +102,5 @@ function results({ documents, cursor }, params) {
   const advice = `Not shown: ${plural(omitted, "field")}. Select an id to see its whole document.`;
   const notice = omitted > 0 && el("p", { class: "muted" }, advice);
   const content = el("div", { class: "stack" }, table(["@id", ...names], rows), notice);
-  return pageCard("document", params, { count: documents.length, cursor }, content);
+  return pageCard("document", params, { count: documents.length, cursor, isNewer }, content);
 }

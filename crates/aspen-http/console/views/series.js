@@ -140,7 +140,7 @@ async function plot(ask, metric, aggregate, span) {
       width,
     ),
   }));
-  const title = `${metric}: ${aggregate} per ${duration(width)}`;
+  const title = `${metric}: ${aggregate} in windows of ${duration(width)}`;
   const more =
     groups.length > LINES_MAX &&
     `Showing ${LINES_MAX} of ${groups.length} series. Select others by their tags.`;

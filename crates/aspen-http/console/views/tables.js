@@ -39,13 +39,13 @@ export async function tablesView({ namespace, params, signal }) {
     limit: PAGE_SIZE,
   };
   const result = once(async () => {
-    /** @type {{entries: Row[], cursor: string | null}} */
-    const { entries, cursor } = await currentPage(params, (cursor) =>
+    /** @type {{entries: Row[], cursor: string | null, isNewer?: boolean}} */
+    const { entries, cursor, isNewer } = await currentPage(params, (cursor) =>
       requestExact(`/tables/${encodeURIComponent(name)}`, { query: { ...query, cursor }, signal }),
     );
     if (!entries.length) return empty("No rows from this key on", "Strings sort before numbers.");
     const content = table(["Key", "Value", "Revision"], entries.map(cells));
-    return pageCard("row", params, { count: entries.length, cursor }, content);
+    return pageCard("row", params, { count: entries.length, cursor, isNewer }, content);
   });
   return [toolbar, result];
 }
