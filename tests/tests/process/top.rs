@@ -51,7 +51,8 @@ async fn process_top_follows_a_cluster_and_leaves_the_terminal_as_it_was() {
     run("kv set users/alice third");
     terminal.press(&[], ": third");
     terminal.press(&["e!", "Enter"], ": third!");
-    assert_eq!(run("kv get users/alice"), "third!\n");
+    // The screen shows that text while it is edited too.
+    assert_eq!(eventually(|| with("!", run("kv get users/alice"))), "third!\n");
     cluster.kill(1);
     assert!(!terminal.press(&["1"], "check that the nodes are running").contains("online"));
     assert!(!terminal.press(&["q"], "restored").contains("online"));

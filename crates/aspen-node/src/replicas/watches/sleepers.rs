@@ -132,7 +132,7 @@ impl Sleeper<'_> {
             if let Some(read) = self.sleepers.next_read(group.state().revision()) {
                 self.sleepers.advance(&read, group.state().changes(read.clone()).await.ok());
                 // A long backlog must not hold up the thread.
-                tokio::task::coop::consume_budget().await;
+                tokio::task::yield_now().await;
             } else if revisions.changed().await.is_err() {
                 return false;
             }
