@@ -15,18 +15,20 @@ use super::named::compared_paths::ComparedPath;
 use super::named::sorted_terms::SortedTerms;
 
 /// The flags that describe the types of some values.
-pub(super) const NUMBER: u8 = 1;
-pub(super) const TEXT: u8 = 2;
-pub(super) const NUMERIC_TEXT: u8 = 4;
+pub(super) const NUMBER: u16 = 1;
+pub(super) const TEXT: u16 = 2;
+pub(super) const NUMERIC_TEXT: u16 = 4;
 /// A date and a time with a `T` between them, and with the space that SQLite writes.
-pub(super) const ISO_TIME: u8 = 8;
-pub(super) const SQLITE_TIME: u8 = 16;
+pub(super) const ISO_TIME: u16 = 8;
+pub(super) const SQLITE_TIME: u16 = 16;
 /// Numeric text that is no code: it has a fraction, or more digits than an integer holds.
-pub(super) const DECIMAL_TEXT: u8 = 32;
+pub(super) const DECIMAL_TEXT: u16 = 32;
 /// Text that starts with a letter.
-pub(super) const WORD: u8 = 64;
+pub(super) const WORD: u16 = 64;
 /// Text that is no number.
-pub(super) const NO_NUMBER: u8 = 128;
+pub(super) const NO_NUMBER: u16 = 128;
+/// The JSON text of an array or an object.
+pub(super) const NESTED: u16 = 256;
 
 const LONG_SYMBOLS: [&str; 10] = ["->>", "->", "||", "<<", ">>", "<=", ">=", "<>", "!=", "=="];
 
@@ -41,13 +43,20 @@ const NUMBER_OPERATORS: [&str; 10] = ["+", "-", "*", "/", "%", "&", "|", "~", "<
 const NUMBER_FUNCTIONS: [&str; 9] =
     ["abs", "avg", "count", "julianday", "length", "round", "sum", "total", "unixepoch"];
 
-pub(super) fn type_flags(value: ValueRef<'_>) -> u8 {
+pub(super) fn type_flags(value: ValueRef<'_>) -> u16 {
     match value {
         ValueRef::Integer(_) | ValueRef::Real(_) => NUMBER,
         ValueRef::Text(text @ [b'0'..=b'9' | b'-' | b'+', ..]) if Number::of(value).is_some() => {
             let is_decimal = text.contains(&b'.') || text.len() > 18;
             TEXT | NUMERIC_TEXT | if is_decimal { DECIMAL_TEXT } else { 0 }
         }
+        // Parsing every document that a query reads would take too long.
+        ValueRef::Text(
+            b"[]"
+            | b"{}"
+            | [b'[', b'"' | b'{' | b'[' | b'-' | b'0'..=b'9', .., b']']
+            | [b'{', b'"', .., b'}'],
+        ) => TEXT | NO_NUMBER | NESTED,
         ValueRef::Text([_, _, _, _, b'-', _, _, b'-', _, _, between, _, _, b':', ..]) => {
             match between {
                 b'T' => TEXT | NO_NUMBER | ISO_TIME,
@@ -66,8 +75,8 @@ pub(super) enum SqlToken {
     /// An identifier or keyword, and the identifier before its dot.
     Name(String, Option<String>),
     /// A literal, with its type flags.
-    Literal(u8),
-    Parameter(u8),
+    Literal(u16),
+    Parameter(u16),
     Symbol(String),
 }
 

@@ -8,12 +8,12 @@
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use aspen_core::SqlValue;
 
 use super::super::text::{
-    DECIMAL_TEXT, ISO_TIME, NO_NUMBER, NUMBER, NUMERIC_TEXT, QueryText, SQLITE_TIME,
+    DECIMAL_TEXT, ISO_TIME, NESTED, NO_NUMBER, NUMBER, NUMERIC_TEXT, QueryText, SQLITE_TIME,
     SimpleComparison, SqlToken, TEXT, WORD, is_one_of, type_flags,
 };
 use super::ValueRange;
@@ -27,7 +27,7 @@ struct ComparedColumn<'a> {
     /// Whether a subquery may return it under its own name.
     is_passed_on: bool,
     name: String,
-    types: u8,
+    types: u16,
     /// Whether SQLite converts a constant to text before it compares.
     has_text_affinity: bool,
     holds_times: bool,
@@ -63,7 +63,27 @@ pub(super) fn find(tables: &[Arc<OpenTable>], text: &QueryText) -> Option<String
     let names =
         tables.iter().map(|table| table.name.as_str()).chain(["kv", "kv_raw", "kv_history"]);
     let aliases: BTreeSet<_> = names.flat_map(|name| text.aliases(name)).collect();
-    comparisons.iter().find_map(|pair| mixed_types(pair, &columns, &aliases))
+    comparisons.iter().find_map(|pair| {
+        mixed_types(pair, &columns, &aliases).or_else(|| nested_as_text(pair, &columns, &aliases))
+    })
+}
+
+/// Refuses to compare a single value with the text of a whole array or object. `tags != 'keep'`
+/// would select `["keep"]`.
+fn nested_as_text(
+    pair: &SimpleComparison,
+    columns: &[ComparedColumn<'_>],
+    all_aliases: &BTreeSet<&SqlToken>,
+) -> Option<String> {
+    let (SqlToken::Literal(flags) | SqlToken::Parameter(flags)) = pair.right else { return None };
+    (flags != 0 && flags & NESTED == 0).then_some(())?;
+    let ComparedColumn { table, name, .. } =
+        columns.iter().find(|it| it.types & NESTED != 0 && it.is_named(&pair.left, all_aliases))?;
+    Some(format!(
+        "column `{name}` of `{table}` holds arrays or objects, but the query compares it with a \
+         single value; search an array with … IN (SELECT value FROM json_each(\"{name}\")), or \
+         take a field with ->>"
+    ))
 }
 
 /// Refuses to sort decimals or times by their text.
@@ -75,7 +95,7 @@ fn sorted_as_text(table: &OpenTable, text: &QueryText) -> Option<String> {
             table.name
         ));
     }
-    let flags = |types: &AtomicU8| types.load(Ordering::Relaxed);
+    let flags = |types: &AtomicU16| types.load(Ordering::Relaxed);
     if table.types.iter().all(|types| flags(types) & DECIMAL_TEXT == 0) {
         return None;
     }
@@ -94,7 +114,7 @@ fn sorted_as_text(table: &OpenTable, text: &QueryText) -> Option<String> {
 
 /// Refuses a maximum of numbers that meets a word, which is above every number.
 fn word_as_maximum(table: &OpenTable, text: &QueryText) -> Option<String> {
-    let has_text = |types: &AtomicU8| types.load(Ordering::Relaxed) & NO_NUMBER != 0;
+    let has_text = |types: &AtomicU16| types.load(Ordering::Relaxed) & NO_NUMBER != 0;
     if text.sorted.maximized.is_empty() || !table.types.iter().any(has_text) {
         return None;
     }
@@ -146,7 +166,8 @@ fn compared_columns<'a>(
             is_passed_on: text.shares_names && !text.defines(&name),
             name,
             types: types.load(Ordering::Relaxed)
-                & table.rows.collation(at).map_or(!0, |_| !ISO_TIME),
+                & table.rows.collation(at).map_or(!0, |_| !ISO_TIME)
+                & if table.rows.is_id(at) { !NESTED } else { !0 },
             holds_times: table.rows.collation(at).is_some_and(|(name, _)| name.ends_with("time")),
             has_text_affinity: declared.starts_with("TEXT"),
         })
@@ -170,12 +191,13 @@ pub(super) fn mismatched_values((low, high): &ValueRange) -> Option<ValueRange> 
         NUMBER if is_ordering => Some((Included("".into()), Unbounded)),
         // Signs sort just before the digits, and a colon follows them.
         NUMBER => Some((Included("+".into()), Excluded(":".into()))),
-        _ => (types & text_types(is_ordering) != 0).then(|| (Unbounded, Excluded("".into()))),
+        _ => (types & (text_types(is_ordering) | ISO_TIME) != 0)
+            .then(|| (Unbounded, Excluded("".into()))),
     }
 }
 
 /// Nobody expects a word to equal a number, but it is also greater than every number.
-pub(super) fn text_types(is_ordering: bool) -> u8 {
+pub(super) fn text_types(is_ordering: bool) -> u16 {
     if is_ordering { TEXT } else { NUMERIC_TEXT }
 }
 
@@ -185,12 +207,12 @@ fn mixed_types(
     columns: &[ComparedColumn<'_>],
     all_aliases: &BTreeSet<&SqlToken>,
 ) -> Option<String> {
-    let column = |token: &SqlToken, types: u8| {
+    let column = |token: &SqlToken, types: u16| {
         columns
             .iter()
             .find(|column| column.types & types != 0 && column.is_named(token, all_aliases))
     };
-    let is_constant = |token: &SqlToken, types: u8| match token {
+    let is_constant = |token: &SqlToken, types: u16| match token {
         SqlToken::Literal(found) | SqlToken::Parameter(found) => found & types != 0,
         SqlToken::Name(..) | SqlToken::Symbol(_) => false,
     };
@@ -219,7 +241,7 @@ fn mixed_types(
     }
     let text_types = text_types(pair.is_ordering);
     let numbers = column(&pair.right, NUMBER);
-    if is_constant(&pair.left, text_types) {
+    if is_constant(&pair.left, text_types | ISO_TIME) {
         let ComparedColumn { table, name, .. } = numbers?;
         return Some(format!(
             "column `{name}` of `{table}` holds numbers, but the query compares it with text; \
@@ -239,7 +261,7 @@ fn mixed_types(
 }
 
 /// Says how to compare a term that has these type flags with a number.
-pub(super) fn advice(term: &str, types: u8) -> String {
+pub(super) fn advice(term: &str, types: u16) -> String {
     match types & NO_NUMBER {
         0 => format!("write CAST({term} AS NUMERIC) to compare by value"),
         _ => format!(

@@ -24,7 +24,7 @@ pub(in crate::sharded) struct ComparedPath {
     path: String,
     pointer: String,
     /// The type flags of the values that SQLite would not compare by value.
-    refused: u8,
+    refused: u16,
     /// The last name of the path, as it begins a member of compact JSON.
     member: String,
 }
@@ -80,7 +80,7 @@ impl ComparedPath {
     }
 
     /// Describes a comparison with a constant that has these type flags.
-    fn new(term: &PathTerm, flags: u8, is_ordering: bool) -> Option<Self> {
+    fn new(term: &PathTerm, flags: u16, is_ordering: bool) -> Option<Self> {
         let (column, path) = term.clone();
         let refused = match flags {
             NUMBER => text_types(is_ordering),

@@ -1,7 +1,7 @@
 //! The state that all cursors of a named table share.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub(super) struct OpenTable {
     /// Fields of decoded rows that had no column.
     unlisted: Mutex<Vec<String>>,
     /// The type flags of the values that were read from each column.
-    pub(super) types: Vec<AtomicU8>,
+    pub(super) types: Vec<AtomicU16>,
     /// The first problem of a value that the query takes from JSON.
     pub(super) path_mismatch: OnceLock<String>,
     pub(super) indexes: Vec<(String, Vec<usize>)>,
@@ -63,7 +63,7 @@ impl OpenTable {
     ) -> Arc<Self> {
         let listed = rows.columns();
         Arc::new(Self {
-            types: (0..listed.len() + SQL_ADDED_COLUMNS_MAX).map(|_| AtomicU8::new(0)).collect(),
+            types: (0..listed.len() + SQL_ADDED_COLUMNS_MAX).map(|_| AtomicU16::new(0)).collect(),
             path_mismatch: OnceLock::new(),
             indexes: rows.indexes(),
             stored_ids: rows.stored_id_columns(),
