@@ -200,6 +200,64 @@ async fn what_a_type_does_not_show_is_declared_or_refused() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_filter_sees_the_defaults_and_aliases_inside_a_tagged_enum() -> Result<()> {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "by")]
+    enum Paid {
+        Card {
+            #[serde(default, alias = "bonus")]
+            tip: u32,
+        },
+        Cash,
+    }
+
+    #[derive(Serialize, Deserialize, DocumentType)]
+    struct Bill {
+        paid: Paid,
+    }
+
+    let db = Aspen::memory().await?;
+    let bills = db.collection::<Bill>("bills").await?;
+    for (id, paid) in [
+        ("a", json!({"by": "Card"})),
+        ("b", json!({"by": "Card", "bonus": 2})),
+        ("c", json!({"by": "Card", "tip": 0})),
+        ("d", json!({"by": "Cash"})),
+    ] {
+        put(bills.raw(), id, json!({"paid": paid})).await?;
+    }
+    bills.raw().create_index(DocumentIndex::new("by_tip").field("paid.tip"), drop).await?;
+    for (condition, expected) in [("= 0", 2), ("!= 0", 2), ("> 1", 1), ("is null", 1)] {
+        let filter = filter(&format!("paid.tip {condition}"))?;
+        assert_eq!(bills.count(filter.clone()).await?, expected, "{condition}");
+        assert_eq!(bills.using_index("by_tip").count(filter).await?, expected, "{condition}");
+    }
+    bills.bulk(filter("paid.tip != 0")?).delete().await?;
+    assert_eq!(ids(bills.raw(), Predicate::Everything).await?, "ac");
+    Ok(())
+}
+
+#[tokio::test]
+async fn sql_compares_no_single_value_with_an_array_or_an_object() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let row = json!({"tags": ["keep"], "at": SystemTime::UNIX_EPOCH, "seconds": 0});
+    db.table::<u8, Json>("t").put(1, &row).await?;
+    let count = async |condition: &str| {
+        db.sql(&format!("SELECT count(*) FROM t WHERE {condition}")).await?.deserialize::<u8>()
+    };
+    for condition in ["tags != 'keep'", "'keep' = tags", "at > '2030-01-01T00:00:00Z'"] {
+        assert_refused(count(condition).await, "holds arrays or objects");
+    }
+    assert_refused(count("seconds = '1970-01-01T00:00:00Z'").await, "holds numbers");
+    for condition in
+        ["'keep' IN (SELECT value FROM json_each(tags))", "tags != '[]'", "tags IS NOT NULL"]
+    {
+        assert_eq!(count(condition).await?, [1], "{condition}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn sql_neither_rounds_decimals_nor_sorts_their_text() -> Result<()> {
     let db = Aspen::memory().await?;
     let offers = db.collection::<Offer>("offers").await?;

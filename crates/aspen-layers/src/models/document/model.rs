@@ -31,7 +31,12 @@ pub struct Model {
     /// A document that a Rust type can read.
     #[serde(skip)]
     sample: Option<Value>,
+    #[serde(skip)]
+    pub(super) reread: Option<Reread>,
 }
+
+/// Reads a document into a Rust type, and returns it as that type writes it.
+pub(super) type Reread = fn(&Value) -> Option<Value>;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::field::{FieldPath, PathSegment, element};
-use super::model::{Model, ValueType};
+use super::model::{Model, Reread, ValueType};
 use super::{DOCUMENT_DEPTH_MAX, DocumentError};
 use crate::FieldKind;
 use crate::models::declared::{Declared, Fallback, Missing};
@@ -36,6 +36,8 @@ pub(super) struct KnownPlace<'a> {
     pub(super) choices: &'a [Value],
     /// Whether it is in a type that reads more than it shows.
     pub(super) is_vague: bool,
+    /// Set for a field inside such a type, whose defaults and aliases only reading can show.
+    pub(super) reread: Option<Reread>,
 }
 
 /// All that tells what a path means.
@@ -58,6 +60,7 @@ impl<'a> Vocabulary<'a> {
             shape,
             choices: &[],
             is_vague: false,
+            reread: None,
         };
         for segment in &written.segments {
             if *segment != PathSegment::Each {
@@ -75,6 +78,7 @@ impl<'a> Vocabulary<'a> {
         // The id is a text, by which a lookup finds the document.
         let is_id = found.holds == ValueType::Kind(FieldKind::Uuid) && found.place.name() == "id";
         found.place.kind = found.holds.kind().filter(|_| !is_id).map(FieldKind::family);
+        found.reread = self.model.filter(|_| found.is_vague).and_then(|model| model.reread);
         found.is_vague |= self.model.is_some_and(|model| model.shape(found.shape).is_vague);
         found.choices = self.model.map_or(&[], |model| &model.shape(found.shape).choices);
         Ok(found)

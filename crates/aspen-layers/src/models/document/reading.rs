@@ -87,6 +87,7 @@ impl Reading {
             shape: None,
             choices: &[],
             is_vague: false,
+            reread: None,
         }
     }
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::codec::Body;
 use super::field::{EXACT_PREFIX, FieldPath, ID_PATH, element, exact_element};
-use super::model::ValueType;
+use super::model::{Reread, ValueType};
 use super::place::{Arrays, KnownPlace, Place, Reached};
 use super::{DocumentError, operand};
 use crate::FieldKind;
@@ -35,6 +35,8 @@ pub(super) struct ResolvedField {
     pub(super) is_zoned: Option<bool>,
     /// If its type reads more than it shows: the values that it writes, as far as they are known.
     pub(super) vague: Option<Vec<Value>>,
+    /// See [`KnownPlace::reread`].
+    pub(super) reread: Option<Reread>,
     pub(super) tests: Vec<Test>,
     pub(super) is_negated: bool,
     pub(super) is_ordered: bool,
@@ -243,6 +245,7 @@ impl ResolvedFields {
             is_modelled: found.shape.is_some(),
             is_zoned,
             vague: found.is_vague.then(|| found.choices.to_vec()),
+            reread: found.reread,
             tests: Vec::new(),
             is_negated: false,
             is_ordered: false,
@@ -267,6 +270,8 @@ impl ResolvedField {
         body: &Body,
     ) -> Result<Vec<Element>, InvalidRequest> {
         let (place, path) = (&self.place, &self.place.path);
+        let reread = self.reread_if_incomplete(body)?;
+        let body = reread.as_ref().unwrap_or(body);
         body.reach(place, Arrays::Entered, |Reached { values, lacks, .. }| match lacks {
             Some(Missing::Id) => Ok(vec![self.form(id, &id.into())?]),
             Some(_) => Err(InvalidRequest::new(format!(
@@ -277,6 +282,15 @@ impl ResolvedField {
             }
             None => values.into_iter().map(|value| self.form(id, value)).collect(),
         })?
+    }
+
+    /// Returns the document as its type reads it, if the type may fill in this field.
+    fn reread_if_incomplete(&self, body: &Body) -> Result<Option<Body>, InvalidRequest> {
+        let Some(reread) = self.reread else { return Ok(None) };
+        let stored = body.value()?;
+        let Reached { values, passes_array, .. } = self.place.reach(0, stored, Arrays::Entered);
+        let may_lack = values.is_empty() || passes_array || self.place.path.is_each();
+        Ok(may_lack.then(|| reread(stored)).flatten().map(Body::of))
     }
 
     /// Returns whether a test has an operand that no text equals.

@@ -138,6 +138,7 @@ impl DocumentView {
         };
         let takes_null = field.is_negated || field.tests.iter().any(|it| it.passes(&Element::Null));
         match () {
+            () if field.reread.is_some() && of_index.is_empty() => nulls(true),
             () if own == of_index => nulls(has_computed && !indexed.path.is_each()),
             () if of_index.is_empty() => {
                 nulls(has_computed || own.iter().any(|it| differs_from_null(field, it)))

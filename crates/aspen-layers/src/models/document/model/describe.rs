@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::kinds_of_types::{kind_of, samples};
 use super::probe::{Probe, Request, Seen};
-use super::{Member, Model, Shape, ValueType};
+use super::{Member, Model, Reread, Shape, ValueType};
 use crate::FieldKind;
 use crate::models::declared::Missing;
 
@@ -67,7 +67,7 @@ impl Path {
 
 struct Describer {
     enter: fn(Probe<'_, '_>),
-    reread: fn(&Value) -> Option<Value>,
+    reread: Reread,
     own_names: Option<&'static [&'static str]>,
     candidates: Vec<Value>,
     shapes: Vec<Shape>,
@@ -281,8 +281,8 @@ impl Describer {
                 });
             }
         }
-        let sample = self.samples.swap_remove(0);
-        Model { name: type_name.to_owned(), shapes: self.shapes, coerces: false, sample }
+        let (sample, reread) = (self.samples.swap_remove(0), Some(self.reread));
+        Model { name: type_name.to_owned(), shapes: self.shapes, coerces: false, sample, reread }
     }
 
     /// Leaves only the variants that an enum writes among its choices.
