@@ -11,8 +11,8 @@ const PRODUCTS: &str =
 
 /// A column whose name has a word that ends like one of these holds quantities.
 const QUANTITIES: &str = "amount area avg balance cost depth discount distance duration fee height \
-    kg km length margin mass mean percent price quantity qty rate rating ratio revenue salary \
-    score size speed tax temp temperature total value volume weight width";
+    kg km length margin mass mean percent price quantity qty rate ratio revenue salary \
+    score size speed temp temperature total value volume weight width";
 
 #[derive(Debug, Default)]
 pub(super) struct VersionEvidence {
