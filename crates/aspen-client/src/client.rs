@@ -22,7 +22,6 @@ use futures_util::future::join;
 use crate::ConnectError;
 use crate::operations::read::revision_of;
 use crate::retry::rerouting::retry_moved;
-use crate::routing::shards::write_unsent;
 use crate::routing::topology_cache::{CachedTopology, TopologyCache};
 use crate::shared::Shared;
 use crate::{Channel, ClientOptions};
@@ -133,7 +132,7 @@ impl Client {
     /// See [`WriteError`]. Returns `FutureRevision` if the store has not reached the revision, and
     /// `Invalid` if it has multiple shards.
     pub async fn compact(&self, horizon: Revision) -> Result<Revision, WriteError> {
-        let shard = self.only_shard("a revision").await.map_err(write_unsent)?;
+        let shard = self.only_shard("a revision").await.map_err(WriteError::after_read)?;
         shard.compact(horizon).await
     }
 
@@ -193,7 +192,7 @@ impl Client {
             Some(_) => command,
             None => WriteCommand::Transaction(command.into_transaction()?),
         };
-        let topology = self.topology().await.map_err(write_unsent)?;
+        let topology = self.topology().await.map_err(WriteError::after_read)?;
         topology.write(command).await
     }
 

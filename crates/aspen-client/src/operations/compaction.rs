@@ -4,7 +4,6 @@ use aspen_core::{Command, Position, Reply, Revision, ShardRevisions, WriteError,
 
 use crate::operations::propose::ProposeCall;
 use crate::retry::deadline::Deadline;
-use crate::routing::shards::write_unsent;
 use crate::{Client, ShardClient};
 
 impl ShardClient {
@@ -42,10 +41,10 @@ impl Client {
             Position::Sole(revision) => return Ok(self.compact(*revision).await?.into()),
             Position::OfShards(revisions) => revisions,
         };
-        let topology = self.topology_of(position).await.map_err(write_unsent)?;
+        let topology = self.topology_of(position).await.map_err(WriteError::after_read)?;
         let mut horizons = ShardRevisions::new();
         for (shard, revision) in revisions.iter() {
-            let store = topology.shard(shard).map_err(write_unsent)?;
+            let store = topology.shard(shard).map_err(WriteError::after_read)?;
             horizons.insert(shard, store.compact(revision).await?);
         }
         Ok(horizons.into())

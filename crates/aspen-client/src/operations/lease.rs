@@ -16,7 +16,6 @@ use crate::operations::read::{AttemptTimeout, ReadCall, wrong_answer};
 use crate::operations::write::wrong_reply;
 use crate::retry::rerouting::retry_moved;
 use crate::routing::routes::Affinity;
-use crate::routing::shards::write_unsent;
 use crate::{Client, ShardClient};
 
 /// A scoped ticket has only 2^32 lease ids, so the one that a node draws may be taken.
@@ -202,7 +201,7 @@ impl Client {
     /// The same for pinning a revision. Leases live in the current shards, which have no history
     /// from before the last resize.
     async fn pins_at(&self, revision: Option<Revision>) -> Result<&dyn Pins, WriteError> {
-        let topology = self.topology().await.map_err(write_unsent)?;
+        let topology = self.topology().await.map_err(WriteError::after_read)?;
         let horizon = topology.since;
         if let Some(requested) = revision.filter(|revision| *revision < horizon) {
             return Err(WriteError::not_applied(Rejection::Compacted { requested, horizon }));
@@ -229,7 +228,7 @@ impl Client {
     where
         A: Future<Output = Result<T, WriteError>>,
     {
-        let attempt = || async { change(self.pins().await.map_err(write_unsent)?).await };
+        let attempt = || async { change(self.pins().await.map_err(WriteError::after_read)?).await };
         retry_moved(&self.shared.options, attempt).await
     }
 }

@@ -18,7 +18,6 @@ use crate::operations::read::{AttemptTimeout, ReadCall, wrong_answer};
 use crate::operations::request::read_error;
 use crate::operations::write::wrong_reply;
 use crate::routing::routes::Affinity;
-use crate::routing::shards::write_unsent;
 
 impl ShardClient {
     /// Makes one attempt at a request. The caller holds locks, and its fallback has retries of its
@@ -81,7 +80,7 @@ impl Participant for ShardClient {
         let request = TakeSnapshot { group: self.group.id, shards, ranges };
         // It may have to wait for a running snapshot before its own.
         let taken = self.shared.request_patiently(&request, 2).await;
-        let taken = taken.map_err(|error| write_unsent(read_error(error)))?;
+        let taken = taken.map_err(|error| WriteError::after_read(read_error(error)))?;
         if let Err(WriteError { failure: WriteFailure::Moved(moved), .. }) = &taken {
             self.shared.moved(*moved);
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aspen_core::{
     ControlError, ControlRequest, ControlResponse, InvalidRequest, Key, Position, ReadError,
-    Revision, ShardEra, ShardId, ShardMap, WatchError, WriteError, WriteFailure, runtime,
+    Revision, ShardEra, ShardId, ShardMap, WatchError, runtime,
 };
 use aspen_sharding::{ShardedStore, Topology};
 
@@ -226,18 +226,6 @@ fn unknown(error: ControlError) -> ReadError {
             ReadError::Timeout(error.to_string())
         }
     }
-}
-
-/// The same error for a write, which was not sent.
-pub(crate) fn write_unsent(error: ReadError) -> WriteError {
-    WriteError::not_applied(match error {
-        ReadError::Denied(detail) => WriteFailure::Denied(detail),
-        ReadError::Invalid(invalid) => WriteFailure::Invalid(invalid),
-        ReadError::Bug(detail) => WriteFailure::Bug(detail),
-        ReadError::Timeout(detail) => WriteFailure::Timeout(detail),
-        ReadError::Moved(moved) => WriteFailure::Moved(moved),
-        other => WriteFailure::Unavailable(other.to_string()),
-    })
 }
 
 /// The same error for a watch.
