@@ -48,6 +48,8 @@ async fn unambiguous_files_need_no_flag() {
         ("land,2019,2021\nNL,17,18\n", json!([{"land": "NL", "2019": 17, "2021": 18}])),
         ("Weight (kg)\n3.10\n2.7\n", json!([{"Weight (kg)": 3.1}, {"Weight (kg)": 2.7}])),
         ("height\n1.1\n1.20\n", json!([{"height": 1.1}, {"height": 1.2}])),
+        ("crate\n3.9\n3.10\n", json!([{"crate": "3.9"}, {"crate": "3.10"}])),
+        ("unitPrice\n3.9\n3.10\n", json!([{"unitPrice": 3.9}, {"unitPrice": 3.1}])),
         ("cost\n9.5\n3.10\n", json!([{"cost": 9.5}, {"cost": 3.1}])),
         ("a,n\nx,2\nTotal sales,2\nnote,\n", json!([{"a": "x", "n": 2}, {"a": "note", "n": null}])),
         ("name,0.5\napi,12.5\n", json!([{"name": "api", "0.5": 12.5}])),

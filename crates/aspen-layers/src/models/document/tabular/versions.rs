@@ -5,14 +5,17 @@ use super::excerpt;
 /// In a column without a telling name, a higher part after the point is taken for cents.
 const MINOR_VERSION_MAX: &str = "30";
 
+/// A column whose name has a word with such an ending holds versions or codes.
+const VERSION_ENDINGS: [&str; 3] = ["version", "release", "code"];
+
 /// A column with such a name holds versions.
 const PRODUCTS: &str =
     "api firmware go kernel kubernetes node os perl php py python ruby rust sdk ver";
 
-/// A column whose name has a word that ends like one of these holds quantities.
+/// A column whose name has one of these words holds quantities.
 const QUANTITIES: &str = "amount area avg balance cost depth discount distance duration fee height \
-    kg km length margin mass mean percent price quantity qty rate ratio revenue salary \
-    score size speed temp temperature total value volume weight width";
+    kg km length margin mass mean percent price quantity qty rate rating ratio revenue salary \
+    score size speed tax temp temperature total value volume weight width";
 
 #[derive(Debug, Default)]
 pub(super) struct VersionEvidence {
@@ -43,7 +46,7 @@ impl VersionEvidence {
     }
 
     pub(super) fn shows_versions(&self, name: &str) -> bool {
-        let is_named = has_word(name, "version release code")
+        let is_named = has_word(name, |word| VERSION_ENDINGS.iter().any(|it| word.ends_with(it)))
             || !self.has_decimal
                 && PRODUCTS.split(' ').any(|product| product.eq_ignore_ascii_case(name.trim()));
         let has_pair = self.with_final_zero & self.with_one_digit != 0;
@@ -56,13 +59,16 @@ impl VersionEvidence {
         self.with_zero.as_ref().filter(|_| {
             (self.with_final_zero != 0 && self.with_one_digit != 0)
                 && !self.has_decimal
-                && !has_word(name, QUANTITIES)
+                && !has_word(name, |word| QUANTITIES.split(' ').any(|it| it == word))
         })
     }
 }
 
-fn has_word(name: &str, ends: &str) -> bool {
-    let name = name.to_lowercase();
-    let mut words = name.split(|character: char| !character.is_alphabetic());
-    words.any(|word| ends.split(' ').any(|end| word.ends_with(end)))
+/// Tests the words of a name such as `unit_price` or `unitPrice`, in lower case.
+fn has_word(name: &str, is_wanted: impl Fn(&str) -> bool) -> bool {
+    let continues = |one: &char, next: &char| {
+        one.is_alphabetic() && next.is_alphabetic() && !(one.is_lowercase() && next.is_uppercase())
+    };
+    let characters = Vec::from_iter(name.chars());
+    characters.chunk_by(continues).any(|word| is_wanted(&String::from_iter(word).to_lowercase()))
 }
