@@ -112,7 +112,10 @@ export function chart(label, lines, from, to) {
     const share = offsetX / plot.clientWidth;
     const time = from + share * (to - from);
     cursor.setAttribute("d", `M${share * SIZE} 0V${SIZE}`);
-    fill(legend, legendAt(lines, time, format), when(time));
+    // The values are those of the last points before the pointer, so the label has their time.
+    const shown = lines.map(({ points }) => points.findLast(([at]) => at <= time));
+    const times = shown.flatMap((point) => (point && point[1] !== null ? [point[0]] : []));
+    fill(legend, legendAt(lines, time, format), when(times.length ? Math.max(...times) : time));
   });
   plot.addEventListener("pointerleave", () => {
     cursor.removeAttribute("d");

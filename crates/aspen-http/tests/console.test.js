@@ -243,6 +243,11 @@ test("a dead letter is retried", async (t) => {
   await go("Next page");
   await see("Dead letters in jobs (1 of 11)");
   await go("First page");
+  await see("Dead letters in jobs (10 of 11)");
+  await go("Next page");
+  await see("Dead letters in jobs (1 of 11)");
+  await page.getByRole("button", { name: /^Retry message/ }).click();
+  await see("failing job", "Dead letters in jobs");
   await page.getByRole("button", { name: `Retry message ${id}`, exact: true }).dblclick();
   await see("failing job", "Next in jobs");
   await see(`Message ${id} is back in the queue.`);
@@ -297,6 +302,8 @@ test("a key's versions, line ends, lost replies and size errors, in four tabs", 
   await press("Save");
   await see("The write may have happened");
   await press("Save");
+  await see("This value is already saved.");
+  await press("Close");
   await page.getByRole("dialog").waitFor({ state: "detached" });
   await see("saved", "Key");
 });
@@ -328,6 +335,15 @@ test("plots of a series that has ended, of a rate, and of roll-ups", async (t) =
   await see("ended–");
   assert((await plot("metric=counter&span=Last+hour&aggregate=rate", "counter: rate")) >= 199);
   assert.equal(await plot("metric=daily&span=Last+30+days", "daily: avg"), 29);
+  const labels = new Set();
+  for (const x of [300, 301, 302]) {
+    await page
+      .getByRole("img")
+      .last()
+      .hover({ position: { x, y: 20 } });
+    labels.add(await page.locator("figcaption").last().innerText());
+  }
+  assert(labels.size < 3, "the label has the time of a point, not of the pointer");
 });
 
 test("a scoped ticket with read rights", async (t) => {

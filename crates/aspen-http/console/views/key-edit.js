@@ -2,7 +2,7 @@
 
 import { Problem, request } from "../api.js";
 import { bytesOf, escaped, fromText, toPlainText, unescaped } from "../bytes.js";
-import { button, dialog, el, failure, field, fill, form, input } from "../dom.js";
+import { button, dialog, el, failure, field, fill, form, input, viewer } from "../dom.js";
 
 /** @import { Bytes } from "../bytes.js" */
 /** @import { Entry } from "./key-detail.js" */
@@ -30,7 +30,7 @@ function layerWarning(key) {
 }
 
 /**
- * Writes a value, or deletes the key if it is null.
+ * Writes a value, or deletes the key if it is null. Returns a notice if that was done already.
  * @param {Bytes} key @param {string} revision @param {Bytes | null} value
  */
 async function writeIf(key, revision, value) {
@@ -47,23 +47,29 @@ async function writeIf(key, revision, value) {
     const message = error.message.replace(/^\w+\[\d+\](?:\.\w+)*\.(key|value)\w*:/, "$1:");
     throw new Error(error instanceof Problem ? message : `${message} The write may have happened.`);
   });
-  if (succeeded) return;
+  if (succeeded) return null;
   // An earlier attempt may have lost only its reply.
   const [current] = (await request("/history", { query: { key, limit: 1 } })).versions;
-  if ((current ? bytesOf(current, "value") : null) === value) return;
+  if ((current ? bytesOf(current, "value") : null) === value)
+    return value === null ? "This key is already deleted." : "This value is already saved.";
   throw new Error(revision === "0" ? "This key already exists." : CHANGED);
 }
 
-/** @param {string} title @param {string} verb @param {Node[]} content @param {() => Promise<void>} act */
+/**
+ * @param {string} title @param {string} verb @param {Node[]} content
+ * @param {() => Promise<string | null>} act
+ */
 function ask(title, verb, content, act) {
   const status = el("div");
   const confirm = el("button", { class: verb === "Delete" ? "primary danger" : "primary" }, verb);
+  /** @param {string | null} notice */
+  const finish = (notice) => {
+    modal.close();
+    if (notice) viewer(title, el("p", { class: "notice", role: "status" }, notice));
+  };
   const submit = async () => {
     confirm.disabled = true;
-    await act().then(
-      () => modal.close(),
-      (error) => fill(status, failure(error)),
-    );
+    await act().then(finish, (error) => fill(status, failure(error)));
     confirm.disabled = false;
   };
   const actions = el(
@@ -86,8 +92,9 @@ export function createKey(prefix, onCreated) {
   name.required = true;
   ask("New key", "Create", [field("Key", name), field("Value", value)], async () => {
     const key = unescaped(name.value);
-    await writeIf(key, "0", fromText(value.value));
+    const notice = await writeIf(key, "0", fromText(value.value));
     onCreated(key);
+    return notice;
   });
   name.selectionStart = name.value.length;
 }
@@ -99,9 +106,9 @@ export function editKey(entry) {
   const value = editor(text ?? escaped(bytes));
   const label = text === null ? "Value, with bytes as \\xff" : "Value";
   const content = [el("code", {}, escaped(key)), ...layerWarning(key), field(label, value)];
-  ask("Edit value", "Save", content, async () => {
-    await writeIf(key, entry.mod_revision, (text === null ? unescaped : fromText)(value.value));
-  });
+  ask("Edit value", "Save", content, async () =>
+    writeIf(key, entry.mod_revision, (text === null ? unescaped : fromText)(value.value)),
+  );
 }
 
 /** @param {Entry} entry */

@@ -68,11 +68,14 @@ export function queuesView({ ticket, namespace, params, signal }) {
       );
     }
     const chosen = queues[names.indexOf(name)];
-    const [ready, dead] = await Promise.all(
-      [{}, { dead: true, from: params.from, limit: DEAD_LETTERS_PAGE + 1 }].map((query) =>
-        request(`/queues/${percentEncoded(name)}`, { query: { namespace, ...query }, signal }),
-      ),
-    );
+    /** @param {object} query */
+    const peek = (query) =>
+      request(`/queues/${percentEncoded(name)}`, { query: { namespace, ...query }, signal });
+    /** @param {string} [from] */
+    const deadFrom = (from) => peek({ dead: true, from, limit: DEAD_LETTERS_PAGE + 1 });
+    const [ready, page] = await Promise.all([peek({}), deadFrom(params.from)]);
+    // Retries can empty the last page.
+    const dead = params.from && !page.messages.length ? await deadFrom() : page;
     const rows = queues.map((queue) => queueRow(queue, queue === chosen));
     const retry = ticket.rights === "read" ? undefined : retryButton.bind(null, name);
     const [next] = dead.messages.splice(DEAD_LETTERS_PAGE);
@@ -85,7 +88,7 @@ export function queuesView({ ticket, namespace, params, signal }) {
       dead.messages,
       retry,
     );
-    if (params.from)
+    if (params.from && dead === page)
       letters.append(el("a", { href: link({ from: undefined }) }, "First page"), " ");
     if (next) letters.append(el("a", { href: link({ name, from: next.id }) }, "Next page"));
     return [
