@@ -1,4 +1,5 @@
-//! `sum`, `total` and `avg`. They replace SQLite's own, which add a word as if it were 0.
+//! `sum`, `total` and `avg`. They replace SQLite's own, which add a word as if it were 0, and 0.1
+//! and 0.2 as 0.30000000000000004.
 
 use rusqlite::functions::{Aggregate, Context, WindowAggregate};
 use rusqlite::types::{Value, ValueRef};
@@ -20,14 +21,19 @@ pub(super) fn register(connection: &Connection) -> rusqlite::Result<()> {
     connection.create_window_function("avg", 1, PURE, Function::Average)
 }
 
+/// The decimal places that are added exactly. Ten billion such fractions fit in an `i128`.
+const PLACES: usize = 28;
+const ONE: i128 = 10_i128.pow(PLACES as u32);
+
 #[derive(Clone, Copy, Default)]
 struct Sums {
     count: i64,
-    integers: i128,
+    wholes: i128,
+    /// In units of the last of the [`PLACES`].
+    fractions: i128,
     has_reals: bool,
-    reals: f64,
-    /// What rounding has taken from `reals`, as in Neumaier's summation.
-    lost: f64,
+    /// The numbers with more digits before or after the point.
+    others: f64,
 }
 
 impl Sums {
@@ -42,26 +48,41 @@ impl Sums {
             other => Number::of(other),
         };
         match number {
-            Some(Number::Integer(integer)) => {
-                self.integers += i128::from(integer) * i128::from(sign);
+            Some(Number::Integer(integer)) => self.wholes += i128::from(integer) * i128::from(sign),
+            // A text may have more digits than its float.
+            Some(Number::Real(real)) => {
+                match value.as_str().ok().and_then(parts).or_else(|| parts(&real.to_string())) {
+                    Some((whole, fraction)) => {
+                        self.wholes += whole * i128::from(sign);
+                        self.fractions += fraction * i128::from(sign);
+                    }
+                    None => self.others += real * f64::from(sign),
+                }
+                self.has_reals = true;
             }
-            Some(Number::Real(real)) => self.add_real(real * f64::from(sign)),
             None => return Ok(()),
         }
         self.count += i64::from(sign);
         Ok(())
     }
 
-    fn add_real(&mut self, real: f64) {
-        let (old, sum) = (self.reals, self.reals + real);
-        self.lost += if old.abs() > real.abs() { old - sum + real } else { real - sum + old };
-        (self.reals, self.has_reals) = (sum, true);
+    /// Rounds only once.
+    fn total(self) -> f64 {
+        let (wholes, fractions) = (self.wholes, self.fractions);
+        let sign = if wholes + fractions.div_euclid(ONE) < 0 { -1 } else { 1 };
+        let whole = sign * wholes + (sign * fractions).div_euclid(ONE);
+        let digits = format!("{whole}.{:0PLACES$}", (sign * fractions).rem_euclid(ONE));
+        sign as f64 * digits.parse().unwrap_or(f64::NAN) + self.others
     }
+}
 
-    fn total(mut self) -> f64 {
-        self.add_real(self.integers as f64);
-        if self.lost.is_finite() { self.reals + self.lost } else { self.reals }
-    }
+/// Splits a decimal without an exponent at its point. Both parts have its sign.
+fn parts(decimal: &str) -> Option<(i128, i128)> {
+    let (whole, fraction) = decimal.split_once('.').unwrap_or((decimal, "0"));
+    (whole.len() <= PLACES).then_some(())?;
+    let unit = 10_i128.pow(PLACES.checked_sub(fraction.len())? as u32);
+    let sign = if whole.starts_with('-') { -1 } else { 1 };
+    Some((whole.parse().ok()?, sign * unit * fraction.parse::<i128>().ok()?))
 }
 
 fn not_a_number(text: &[u8]) -> Error {
@@ -97,7 +118,7 @@ impl WindowAggregate<Sums, Value> for Function {
             Self::Sum if sums.has_reals => Value::Real(sums.total()),
             Self::Sum => {
                 let overflow = |_| Error::UserFunctionError("integer overflow".into());
-                Value::Integer(sums.integers.try_into().map_err(overflow)?)
+                Value::Integer(sums.wholes.try_into().map_err(overflow)?)
             }
         })
     }
@@ -132,7 +153,8 @@ mod tests {
             "(NULL)",
             "(1), (NULL), (NULL), (2), (2)",
             "('5'), (' 7 '), ('1e2'), (1)",
-            "(0.1), (0.2), (0.3), (1e16), (1), (-1e16)",
+            "(0.5), (0.25), (-1.75), (1e16), (1), (-1e16)",
+            "(1e300), (2e300)",
             "(1e999), (1)",
             "(9223372036854775807), (1)",
         ] {
@@ -140,6 +162,27 @@ mod tests {
         }
         for values in ["(1), ('n/a')", "('$5')", "('5 kg')", "(x'3500000000000000')"] {
             assert!(answers(&own, values).unwrap_err().contains("no number"), "{values}");
+        }
+    }
+
+    #[test]
+    fn decimals_add_exactly() {
+        let connection = Connection::open_in_memory().unwrap();
+        register(&connection).unwrap();
+        for (values, expected) in [
+            ("(0.1), (0.2)", 0.3),
+            ("(-0.1), ('-0.2'), (-1)", -1.3),
+            ("(1), (-0.9)", 0.1),
+            ("(-1), (0.9)", -0.1),
+            ("('12345678901234567890.01'), ('-12345678901234567890')", 0.01),
+            ("(1e-40), (1e-40)", 2e-40),
+        ] {
+            let query = format!("WITH t(x) AS (VALUES {values}) SELECT sum(x) FROM t");
+            assert_eq!(
+                connection.query_row(&query, [], |row| row.get(0)),
+                Ok(expected),
+                "{values}"
+            );
         }
     }
 }

@@ -50,13 +50,7 @@ pub(super) fn type_flags(value: ValueRef<'_>) -> u16 {
             let is_decimal = text.contains(&b'.') || text.len() > 18;
             TEXT | NUMERIC_TEXT | if is_decimal { DECIMAL_TEXT } else { 0 }
         }
-        // Parsing every document that a query reads would take too long.
-        ValueRef::Text(
-            b"[]"
-            | b"{}"
-            | [b'[', b'"' | b'{' | b'[' | b'-' | b'0'..=b'9', .., b']']
-            | [b'{', b'"', .., b'}'],
-        ) => TEXT | NO_NUMBER | NESTED,
+        ValueRef::Text(text) if is_nested(text) => TEXT | NO_NUMBER | NESTED,
         ValueRef::Text([_, _, _, _, b'-', _, _, b'-', _, _, between, _, _, b':', ..]) => {
             match between {
                 b'T' => TEXT | NO_NUMBER | ISO_TIME,
@@ -67,6 +61,18 @@ pub(super) fn type_flags(value: ValueRef<'_>) -> u16 {
         ValueRef::Text([first, ..]) if first.is_ascii_alphabetic() => TEXT | NO_NUMBER | WORD,
         ValueRef::Text(_) => TEXT | NO_NUMBER,
         ValueRef::Null | ValueRef::Blob(_) => 0,
+    }
+}
+
+/// Recognizes JSON by its ends. Parsing every document that a query reads would take too long.
+fn is_nested(text: &[u8]) -> bool {
+    match text {
+        b"[]" | b"{}" | [b'{', b'"', .., b'}'] => true,
+        [b'[', b'"' | b'{' | b'[' | b'-' | b'0'..=b'9', .., b']'] => true,
+        [b'[', items @ .., b']'] => {
+            matches!(items.split(|it| *it == b',').next(), Some(b"true" | b"false" | b"null"))
+        }
+        _ => false,
     }
 }
 

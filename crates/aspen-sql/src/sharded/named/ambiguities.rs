@@ -191,14 +191,20 @@ pub(super) fn mismatched_values((low, high): &ValueRange) -> Option<ValueRange> 
         NUMBER if is_ordering => Some((Included("".into()), Unbounded)),
         // Signs sort just before the digits, and a colon follows them.
         NUMBER => Some((Included("+".into()), Excluded(":".into()))),
-        _ => (types & (text_types(is_ordering) | ISO_TIME) != 0)
-            .then(|| (Unbounded, Excluded("".into()))),
+        _ => {
+            is_mistaken_beside_numbers(types, is_ordering).then(|| (Unbounded, Excluded("".into())))
+        }
     }
 }
 
 /// Nobody expects a word to equal a number, but it is also greater than every number.
 pub(super) fn text_types(is_ordering: bool) -> u16 {
     if is_ordering { TEXT } else { NUMERIC_TEXT }
+}
+
+/// Returns whether a constant with these type flags must not be compared with numbers.
+pub(super) fn is_mistaken_beside_numbers(types: u16, is_ordering: bool) -> bool {
+    types & (text_types(is_ordering) | ISO_TIME) != 0
 }
 
 /// Refuses text on the left and a number on the right, and two times of different formats.
@@ -241,7 +247,9 @@ fn mixed_types(
     }
     let text_types = text_types(pair.is_ordering);
     let numbers = column(&pair.right, NUMBER);
-    if is_constant(&pair.left, text_types | ISO_TIME) {
+    if let SqlToken::Literal(types) | SqlToken::Parameter(types) = pair.left
+        && is_mistaken_beside_numbers(types, pair.is_ordering)
+    {
         let ComparedColumn { table, name, .. } = numbers?;
         return Some(format!(
             "column `{name}` of `{table}` holds numbers, but the query compares it with text; \

@@ -1,4 +1,4 @@
-//! Finds text that a query takes from JSON and compares with a number, and the reverse.
+//! Finds a value that a query takes from JSON and compares with a constant of another type.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use rusqlite::types::ValueRef;
 use serde_json::Value as Json;
 
 use super::super::text::{
-    NUMBER, QueryText, SimpleComparison, SqlToken, is_name, token_texts, type_flags,
+    NESTED, NUMBER, QueryText, SimpleComparison, SqlToken, is_name, token_texts, type_flags,
 };
-use super::ambiguities::{advice, text_types};
+use super::ambiguities::{advice, is_mistaken_beside_numbers, text_types};
 use super::sorted_terms::QueryTokens;
 
 /// The keywords that can precede a term in parentheses.
@@ -83,8 +83,11 @@ impl ComparedPath {
     fn new(term: &PathTerm, flags: u16, is_ordering: bool) -> Option<Self> {
         let (column, path) = term.clone();
         let refused = match flags {
-            NUMBER => text_types(is_ordering),
-            _ => (flags & text_types(is_ordering) != 0).then_some(NUMBER)?,
+            0 => return None,
+            NUMBER => text_types(is_ordering) | NESTED,
+            _ if flags & NESTED != 0 => is_ordering.then_some(NUMBER)?,
+            _ if is_mistaken_beside_numbers(flags, is_ordering) => NUMBER | NESTED,
+            _ => NESTED,
         };
         let steps = path.get(1..)?.replace(['"', ']'], "").replace(['.', '['], "/");
         let name = steps.rsplit('/').next().filter(|_| !path.ends_with(']'));
@@ -95,23 +98,30 @@ impl ComparedPath {
     /// Returns the problem if the column's value has the wrong type at the path.
     pub(super) fn mismatch(&self, table: &str, json: &str) -> Option<String> {
         // Most rows have no member of that name and type, and need not be parsed.
-        let is_suspect = |(at, _): (usize, &str)| match json[at + self.member.len()..].trim_start()
-        {
-            value if self.refused == NUMBER => {
-                value.starts_with(|it| matches!(it, '-' | '0'..='9'))
-            }
-            value => value.starts_with('"'),
+        let is_suspect = |(at, _): (usize, &str)| {
+            let types = match json[at + self.member.len()..].trim_start().as_bytes() {
+                [b'-' | b'0'..=b'9', ..] => NUMBER,
+                [b'[' | b'{', ..] => NESTED,
+                [b'"', ..] => text_types(true) | text_types(false),
+                _ => 0,
+            };
+            types & self.refused != 0
         };
         json.match_indices(&self.member).any(is_suspect).then_some(())?;
         let flags = match serde_json::from_str::<Json>(json).ok()?.pointer(&self.pointer)? {
             Json::Number(_) => NUMBER,
-            Json::String(text) => type_flags(ValueRef::Text(text.as_bytes())),
+            Json::String(text) => type_flags(ValueRef::Text(text.as_bytes())) & !NESTED,
+            Json::Array(_) | Json::Object(_) => NESTED,
             _ => 0,
         };
         (flags & self.refused != 0).then(|| {
             let term = format!("{} ->> '{}'", self.column, self.path);
             let (holds, other, advice) = match flags {
                 NUMBER => ("numbers", "text", "compare it with a number instead".to_owned()),
+                NESTED => {
+                    let advice = "search an array with json_each, or take one of the fields";
+                    ("arrays or objects", "a single value", advice.to_owned())
+                }
                 _ => ("text", "a number", advice(&term, flags)),
             };
             format!(
