@@ -1,12 +1,14 @@
 //! Deserializes the rows of a SQL result.
 
+use std::any::type_name;
 use std::time::{Duration, SystemTime};
 
 use aspen_core::SqlValue;
 use aspen_core::values::TextValue;
+use aspen_core::values::jiff::{SignedDuration, Timestamp, civil, tz};
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{Deserializer, Error as _, IntoDeserializer, Visitor};
-use serde_json::{Error, Value as Json};
+use serde_json::{Error, Value as Json, json};
 
 type Names = &'static [&'static str];
 
@@ -74,8 +76,12 @@ impl<'de> Deserializer<'de> for NamedCells<'de> {
         SeqDeserializer::new(self.cells.iter().map(Cell)).deserialize_any(visitor)
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
-        self.deserialize_seq(visitor)
+    /// A single column holds the whole of a longer tuple.
+    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
+        match self.cells {
+            [cell] if len > 1 => Cell(cell).deserialize_tuple(len, visitor),
+            _ => self.deserialize_seq(visitor),
+        }
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -89,12 +95,12 @@ impl<'de> Deserializer<'de> for NamedCells<'de> {
 
     forward! {
         only: deserialize_bool() deserialize_option() deserialize_str() deserialize_string()
-        deserialize_newtype_struct(name: &'static str)
+        deserialize_u64() deserialize_newtype_struct(name: &'static str)
         deserialize_enum(name: &'static str, variants: Names)
     }
 
     serde::forward_to_deserialize_any! {
-        i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char bytes byte_buf unit unit_struct
+        i8 i16 i32 i64 i128 u8 u16 u32 u128 f32 f64 char bytes byte_buf unit unit_struct
         identifier ignored_any
     }
 }
@@ -117,6 +123,30 @@ impl Cell<'_> {
             SqlValue::Null | SqlValue::Blob(_) => None,
         }
     }
+
+    fn duration(self) -> Option<SignedDuration> {
+        SignedDuration::from_text(&self.text()?)
+    }
+
+    /// Returns the tuple that `time` or `chrono` writes for a duration or a time. Its length tells
+    /// the type.
+    fn time_parts(self, len: usize) -> Option<Json> {
+        if let Some(duration) = self.duration().filter(|_| len == 2) {
+            let (all, second) = (duration.as_nanos(), 1_000_000_000);
+            return Some(json!([all.div_euclid(second), all.rem_euclid(second)]));
+        }
+        let text = self.text()?;
+        let at: civil::DateTime = match len {
+            4 => civil::Date::ZERO.to_datetime(text.parse().ok()?),
+            9 => tz::Offset::UTC.to_datetime(text.parse::<Timestamp>().ok()?),
+            _ => text.parse().ok()?,
+        };
+        let day = [at.year(), at.day_of_year()].map(i32::from);
+        let clock =
+            [at.hour().into(), at.minute().into(), at.second().into(), at.subsec_nanosecond()];
+        let all = [&day[..], &clock, &[0; 3]].concat();
+        Some(if len == 4 { &clock[..] } else { all.get(..len)? }.into())
+    }
 }
 
 impl<'de> Deserializer<'de> for Cell<'de> {
@@ -124,6 +154,12 @@ impl<'de> Deserializer<'de> for Cell<'de> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.0 {
+            // With its feature `serde-human-readable`, `time` reads seconds only from text.
+            _ if type_name::<V::Value>().starts_with("time::")
+                && let Some(duration) = self.duration() =>
+            {
+                visitor.visit_string(duration.to_text())
+            }
             SqlValue::Null => visitor.visit_unit(),
             SqlValue::Integer(integer) => visitor.visit_i64(*integer),
             SqlValue::Real(real) => visitor.visit_f64(*real),
@@ -139,9 +175,29 @@ impl<'de> Deserializer<'de> for Cell<'de> {
         }
     }
 
+    /// SQL shows the upper half of the range as text.
+    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            SqlValue::Text(text) if let Ok(integer) = text.parse() => visitor.visit_u64(integer),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
+        let read = type_name::<V::Value>();
+        let is_time = read.starts_with("time::") || read == type_name::<(i64, i32)>();
+        let parts = self.time_parts(len).filter(|_| is_time);
+        parts.map_or_else(|| self.json(), Ok)?.deserialize_tuple(len, visitor)
+    }
+
     /// A decimal may ask for its digits.
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.0 {
+            _ if type_name::<V::Value>() == type_name::<SignedDuration>()
+                && let Some(duration) = self.duration() =>
+            {
+                visitor.visit_string(duration.to_string())
+            }
             SqlValue::Integer(integer) => visitor.visit_string(integer.to_string()),
             SqlValue::Real(real) => visitor.visit_string(real.to_string()),
             _ => self.deserialize_any(visitor),
@@ -180,13 +236,13 @@ impl<'de> Deserializer<'de> for Cell<'de> {
     }
 
     forward! {
-        json: deserialize_seq() deserialize_map() deserialize_tuple(len: usize)
+        json: deserialize_seq() deserialize_map()
         deserialize_tuple_struct(name: &'static str, len: usize)
         deserialize_enum(name: &'static str, variants: Names)
     }
 
     serde::forward_to_deserialize_any! {
-        i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char string bytes byte_buf unit unit_struct
+        i8 i16 i32 i64 i128 u8 u16 u32 u128 f32 f64 char string bytes byte_buf unit unit_struct
         identifier ignored_any
     }
 }

@@ -1,7 +1,7 @@
 //! Converts ranges of SQL values to ranges of a document index.
 //!
 //! The two orders differ. SQL sorts numbers before text, reads booleans as 0 and 1, and reads
-//! arrays and objects as text. An index has a separate region for each JSON type.
+//! arrays, objects and large integers as text. An index has a separate region for each JSON type.
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::Range;
@@ -9,6 +9,7 @@ use std::ops::Range;
 use aspen_core::{KEY_BYTES_MAX, KeyRange, SqlValue};
 
 use super::documents::CompleteIndex;
+use super::json::is_large_integer;
 use super::kinds::{collation, key_of_form};
 use crate::FieldKind;
 use crate::kind::LOCAL;
@@ -105,12 +106,20 @@ impl PackedValues {
                 self.points.push(pack(truth.into())?);
             }
         }
+        let may_begin = |first: u8, last: u8| {
+            strings.start[..] < [STRING_CODE, last + 1][..]
+                && strings.end[..] > [STRING_CODE, first][..]
+        };
         // All arrays have one entry value, and so do all objects.
-        for opening in [&b"["[..], &b"{"[..]] {
-            let (first, end) = ([STRING_CODE, opening[0]], [STRING_CODE, opening[0] + 1]);
-            if strings.start[..] < end[..] && strings.end[..] > first[..] {
-                self.points.push(pack(Element::from(opening))?);
-            }
+        for opening in [b'[', b'{'].into_iter().filter(|it| may_begin(*it, *it)) {
+            self.points.push(pack(Element::from(&[opening][..]))?);
+        }
+        let has_large_integers = match range {
+            (Included(SqlValue::Text(text)), high) if *high == range.0 => is_large_integer(text),
+            _ => may_begin(b'1', b'9'),
+        };
+        if has_large_integers {
+            self.ranges.push(region(NUMBER_CODE, &(Excluded(i64::MAX.into()), Unbounded))?);
         }
         [numbers, strings].into_iter().for_each(|range| self.push(range));
         Some(())
@@ -199,7 +208,8 @@ fn region(code: u8, (low, high): &ValueRange) -> Option<Range<Vec<u8>>> {
     Some(start..end)
 }
 
-/// Returns the SQL value of an indexed one. An index does not hold that of an array or object.
+/// Returns the SQL value of an indexed one. An index does not hold that of an array or object,
+/// and has a large integer out of SQL's order.
 pub(super) fn sql_value(indexed: Element, kind: Option<FieldKind>) -> Option<SqlValue> {
     Some(match indexed {
         Element::String(form) if let Some(kind) = kind => SqlValue::Text(key_of_form(kind, &form)),
@@ -207,9 +217,7 @@ pub(super) fn sql_value(indexed: Element, kind: Option<FieldKind>) -> Option<Sql
         Element::Bool(truth) => SqlValue::Integer(truth.into()),
         Element::String(text) => SqlValue::Text(text),
         Element::Tuple(number) => match (integer_of(&number), number.elements()) {
-            (Some(integer), _) => {
-                i64::try_from(integer).map_or(SqlValue::Real(integer as f64), SqlValue::Integer)
-            }
+            (Some(integer), _) => SqlValue::Integer(integer.try_into().ok()?),
             (None, [Element::Double(real)]) => SqlValue::Real(*real),
             _ => return None,
         },
@@ -220,7 +228,7 @@ pub(super) fn sql_value(indexed: Element, kind: Option<FieldKind>) -> Option<Sql
 fn pack_value(value: &SqlValue) -> Option<Vec<u8>> {
     pack(match value {
         SqlValue::Integer(integer) => Element::Tuple(integer_tuple((*integer).into())),
-        // SQL rounds a document's integers in this range, and the index does not.
+        // The index has the same form for a float and an integer here, which SQL shows as text.
         SqlValue::Real(real) if (i64::MAX as f64..=u64::MAX as f64).contains(real) => return None,
         SqlValue::Real(real) => Element::Tuple(float_tuple(*real)),
         SqlValue::Text(text) => text.as_str().into(),

@@ -63,19 +63,25 @@ pub(super) fn field_names(json: &str) -> impl Iterator<Item = String> {
     fields.into_iter().map(|field| field.name.into_owned())
 }
 
-/// Converts a scalar to its SQL value. Objects and arrays stay JSON text.
+/// Converts a scalar to its SQL value. Objects, arrays and integers that SQL lacks stay JSON text.
 pub(super) fn to_sql(json: &str) -> SqlValue {
     let scalar = match json.as_bytes() {
         b"null" => Some(SqlValue::Null),
         b"true" => Some(SqlValue::Integer(1)),
         b"false" => Some(SqlValue::Integer(0)),
         [b'"', ..] => serde_json::from_str(json).map(SqlValue::Text).ok(),
+        _ if is_large_integer(json) => None,
         [b'-' | b'0'..=b'9', ..] => {
             json.parse().map(SqlValue::Integer).or_else(|_| json.parse().map(SqlValue::Real)).ok()
         }
         _ => None,
     };
     scalar.unwrap_or_else(|| json.into())
+}
+
+/// Returns whether a text is an unsigned 64-bit integer that no signed one holds.
+pub(super) fn is_large_integer(text: &str) -> bool {
+    text.len() > 18 && text.parse::<u64>().is_ok_and(|integer| i64::try_from(integer).is_err())
 }
 
 #[cfg(test)]

@@ -262,11 +262,14 @@ impl LayerTable {
     /// Gives the fields that a row lacks the values that a model would read.
     fn fill_in(&self, row: &mut [SqlValue], fields: &[JsonField<'_>]) {
         let find = |name: &String| fields.binary_search_by(|it| (*it.name).cmp(name)).ok();
-        for (column, _, fallback) in self.fallbacks.iter().filter(|(_, it, _)| find(it).is_none()) {
+        let lacked = self.fallbacks.iter().filter(|(_, name, _)| find(name).is_none());
+        for (column, name, fallback) in lacked {
             if let Some(at) = fallback.aliases.iter().find_map(find) {
                 row[*column] = self.value(*column, fields[at].json);
             } else if let Missing::Value(default) = &fallback.missing {
                 row[*column] = self.value(*column, &default.to_string());
+            } else if fallback.missing == Missing::Unknown {
+                self.clashes.note_unknown_default(*column, name);
             }
         }
     }

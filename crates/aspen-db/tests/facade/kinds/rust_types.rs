@@ -42,6 +42,7 @@ where
     let query = "SELECT id FROM c WHERE value > ? ORDER BY value LIMIT 5";
     let rows = db.sql_with(query, [values[0].clone().into()]).await?;
     assert_eq!(rows.deserialize::<u32>()?, [2, 1], "{values:?}");
+    assert_eq!(db.sql("SELECT value FROM c ORDER BY value").await?.deserialize::<V>()?, values);
     Ok(())
 }
 
@@ -237,18 +238,161 @@ async fn a_filter_sees_the_defaults_and_aliases_inside_a_tagged_enum() -> Result
     Ok(())
 }
 
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "lowercase")]
+enum Event {
+    Started {
+        at: Timestamp,
+        priority: Priority,
+        by: Common,
+    },
+    Stopped {
+        #[serde(default)]
+        code: u8,
+        #[serde(skip_serializing_if = "Option::is_none", alias = "why")]
+        reason: Option<Json>,
+    },
+    Reset,
+}
+
+#[tokio::test]
+async fn a_misspelt_name_inside_an_enum_changes_nothing() -> Result<()> {
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Contact {
+        Mail { mail: String },
+        Phone { phone: String },
+    }
+
+    #[derive(Serialize, Deserialize, DocumentType)]
+    struct Log {
+        events: Vec<Event>,
+        last: Event,
+        #[serde(default)]
+        retries: u8,
+        contact: Option<Contact>,
+    }
+
+    let db = Aspen::memory().await?;
+    let logs = db.collection::<Log>("logs").await?;
+    for (id, contact) in [("a", json!({"mail": "m"})), ("b", json!({"phone": "p"}))] {
+        put(logs.raw(), id, json!({"events": [], "last": {"type": "reset"}, "contact": contact}))
+            .await?;
+    }
+    for name in ["last.at", "last.by", "last.code", "last.reason", "events[*].code"] {
+        assert_eq!(logs.count(field(name).is_null()).await?, 2, "{name}");
+    }
+    assert_eq!(logs.count(field("retries").eq(0)).await?, 2);
+    assert_refused(logs.count(field("retries").eq("0")).await, "it holds numbers");
+    for name in ["last.cod", "events.cod"] {
+        assert_refused(logs.count(field(name).eq(1)).await, "has no field");
+    }
+    let patch = aspen_db::document::Patch::merge(json!({"last": {"cod": 1}}));
+    assert_refused(logs.patch("a", &patch).await, "has no field");
+    for name in ["last.by.prize", "contact.mial"] {
+        assert_refused(logs.bulk(!field(name).eq("m")).delete().await, "no document has a field");
+    }
+    logs.bulk(!field("contact.mail").eq("m")).delete().await?;
+    assert_eq!(ids(logs.raw(), Predicate::Everything).await?, "a");
+    Ok(())
+}
+
+#[tokio::test]
+async fn flattened_and_adjacently_tagged_enums_show_their_defaults() -> Result<()> {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "t", content = "c")]
+    enum Size {
+        Exact {
+            width: u8,
+            #[serde(default)]
+            margin: u8,
+        },
+        Any,
+    }
+
+    #[derive(Serialize, Deserialize, DocumentType)]
+    struct Entry {
+        #[serde(flatten)]
+        event: Event,
+        size: Size,
+        #[serde(default)]
+        retries: u8,
+    }
+
+    let db = Aspen::memory().await?;
+    let entries = db.collection::<Entry>("entries").await?;
+    let exact = json!({"t": "Exact", "c": {"width": 1}});
+    put(entries.raw(), "a", json!({"type": "stopped", "size": exact})).await?;
+    put(entries.raw(), "b", json!({"type": "reset", "size": {"t": "Any"}})).await?;
+    for (name, expected) in [("code", 1), ("size.c.margin", 1), ("retries", 2)] {
+        assert_eq!(entries.count(field(name).eq(0)).await?, expected, "{name}");
+    }
+    assert_refused(entries.count(!field("cod").eq(0)).await, "has no field");
+    Ok(())
+}
+
+#[tokio::test]
+async fn sql_picks_neither_of_two_defaults() -> Result<()> {
+    #[derive(Serialize, Deserialize, DocumentType)]
+    struct Limit<const N: u8> {
+        #[serde(default = "constant::<N>")]
+        most: u8,
+    }
+
+    fn constant<const N: u8>() -> u8 {
+        N
+    }
+
+    let db = Aspen::memory().await?;
+    let older = db.collection::<Limit<1>>("limits").await?;
+    put(older.raw(), "a", json!({})).await?;
+    let most = async || db.sql("SELECT most FROM limits").await?.deserialize::<u8>();
+    assert_eq!(most().await?, [1]);
+    db.collection::<Limit<2>>("limits").await?;
+    assert_refused(most().await, "different defaults");
+    assert_eq!(db.sql("SELECT count(*) FROM limits").await?.deserialize::<u8>()?, [1]);
+    put(older.raw(), "a", json!({"most": 3})).await?;
+    assert_eq!(most().await?, [3]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn sql_keeps_the_digits_of_large_integers() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let holders = db.collection::<Holder<u64>>("c").await?;
+    for (id, value) in [(1, u64::MAX - 1), (2, u64::MAX)] {
+        holders.insert(&Holder { id, value }).await?;
+    }
+    let read = async |query: &str| db.sql(query).await?.deserialize::<u64>();
+    assert_eq!(read("SELECT DISTINCT value FROM c").await?.len(), 2);
+    let equal = format!("SELECT value FROM c WHERE value = '{}'", u64::MAX);
+    assert_eq!(read(&equal).await?, [u64::MAX]);
+    for condition in ["WHERE value = 18446744073709551615", "WHERE value > 5", "ORDER BY value"] {
+        assert_refused(read(&format!("SELECT id FROM c {condition}")).await, "CAST(");
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn sql_compares_no_single_value_with_an_array_or_an_object() -> Result<()> {
     let db = Aspen::memory().await?;
-    let row = json!({"tags": ["keep"], "at": SystemTime::UNIX_EPOCH, "seconds": 0});
+    let row = json!({"tags": ["keep"], "at": SystemTime::UNIX_EPOCH, "seconds": 0, "on": [true]});
     db.table::<u8, Json>("t").put(1, &row).await?;
     let count = async |condition: &str| {
         db.sql(&format!("SELECT count(*) FROM t WHERE {condition}")).await?.deserialize::<u8>()
     };
-    for condition in ["tags != 'keep'", "'keep' = tags", "at > '2030-01-01T00:00:00Z'"] {
+    for condition in [
+        "tags != 'keep'",
+        "'keep' = tags",
+        "at > '2030-01-01T00:00:00Z'",
+        "\"on\" != 1",
+        "value ->> 'tags' != 'keep'",
+    ] {
         assert_refused(count(condition).await, "holds arrays or objects");
     }
-    assert_refused(count("seconds = '1970-01-01T00:00:00Z'").await, "holds numbers");
+    for term in ["seconds", "value ->> 'seconds'"] {
+        assert_refused(count(&format!("{term} = '1970-01-01T00:00:00Z'")).await, "holds numbers");
+    }
     for condition in
         ["'keep' IN (SELECT value FROM json_each(tags))", "tags != '[]'", "tags IS NOT NULL"]
     {

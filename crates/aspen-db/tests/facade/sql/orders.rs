@@ -29,6 +29,13 @@ async fn fill(seed: u64, dice: &mut Dice) -> (Aspen, Connection) {
     for (id, fields) in &documents {
         let insert =
             "INSERT INTO c VALUES (?1, ?1, ?2 ->> 'k', ?2 ->> 'x', ?2 ->> 'y', ?2 ->> 'n')";
+        // Aspen shows as text the integers that SQLite would round.
+        let mut fields = fields.clone();
+        for value in fields.as_object_mut().unwrap().values_mut() {
+            if value.is_u64() && !value.is_i64() {
+                *value = value.to_string().into();
+            }
+        }
         plain.execute(insert, [id, &fields.to_string()]).unwrap();
     }
     let db = open([1, 3][seed as usize % 2]).await;

@@ -167,6 +167,12 @@ impl Model {
         words.locate(&FieldPath::new(path).ok()?).ok()?.shape
     }
 
+    /// Returns whether a path leads into a type that hides its names, such as an untagged enum.
+    pub(super) fn cannot_confirm(&self, path: &str) -> bool {
+        let words = Vocabulary { model: Some(self), declared: &Declared::default() };
+        FieldPath::new(path).is_ok_and(|it| words.locate(&it).is_ok_and(|it| it.is_unconfirmed))
+    }
+
     /// Checks the paths of indexes, and gives them stored names.
     pub(super) fn stored_indexes(
         &self,
@@ -219,12 +225,7 @@ impl Model {
             declared.add(path.to_string(), kind)?;
         }
         for member in self.top_level() {
-            let Fallback { aliases, missing } = member.fallback.clone();
-            let missing =
-                if matches!(missing, Missing::Value(_)) { missing } else { Missing::Null };
-            if !aliases.is_empty() || missing != Missing::Null {
-                declared.fallbacks.insert(member.name.clone(), Fallback { aliases, missing });
-            }
+            declared.add_fallback(&member.name, &member.fallback);
         }
         Ok(())
     }
@@ -244,6 +245,21 @@ impl Declared {
             self.add(list.to_string(), FieldKind::List)?;
         }
         self.add(path.to_string(), kind)
+    }
+
+    /// Keeps the aliases of all models. A default is unknown once two of them disagree on it.
+    fn add_fallback(&mut self, name: &str, Fallback { aliases, missing }: &Fallback) {
+        let has_default = matches!(missing, Missing::Value(_));
+        if aliases.is_empty() && !has_default {
+            return;
+        }
+        let known = self.fallbacks.entry(name.to_owned()).or_default();
+        let new = Vec::from_iter(aliases.iter().filter(|it| !known.aliases.contains(it)).cloned());
+        known.aliases.extend(new);
+        if has_default && known.missing != *missing {
+            let is_first = known.missing == Missing::Null;
+            known.missing = if is_first { missing.clone() } else { Missing::Unknown };
+        }
     }
 
     fn add(&mut self, path: String, kind: FieldKind) -> Result<(), DocumentError> {

@@ -4,12 +4,14 @@ mod describe;
 mod kinds_of_types;
 mod names;
 mod probe;
+mod tagged;
 
 use std::fmt;
 
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::tagged::TaggedEnum;
 use super::field::{FieldPath, PathSegment};
 use crate::FieldKind;
 use crate::models::declared::Fallback;
@@ -51,6 +53,9 @@ pub(super) struct Shape {
     /// Whether the type reads more than it shows: an enum with aliases, or one that is tagged.
     #[serde(skip)]
     pub(super) is_vague: bool,
+    /// The enums that its other fields belong to. Without one, any name may be such a field.
+    #[serde(skip)]
+    enums: Vec<TaggedEnum>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -118,6 +123,16 @@ impl Shape {
         matches!(self.holds, ValueType::Any | ValueType::Opaque)
             || self.holds == ValueType::Object && self.rest.is_some()
     }
+
+    /// Returns whether a name that is not among its members may be that of a field.
+    pub(super) fn may_have(&self, name: &str) -> bool {
+        self.is_open() && (!self.knows_names() || self.enums.iter().any(|it| it.has_field(name)))
+    }
+
+    /// Returns whether [`Shape::may_have`] is certain although the shape is vague.
+    pub(super) fn knows_names(&self) -> bool {
+        !self.enums.is_empty()
+    }
 }
 
 impl Model {
@@ -129,6 +144,7 @@ impl Model {
             members: Vec::new(),
             rest: None,
             is_vague: false,
+            enums: Vec::new(),
         };
         at.and_then(|at| self.shapes.get(at)).unwrap_or(&ANY)
     }

@@ -38,6 +38,10 @@ pub(super) struct KnownPlace<'a> {
     pub(super) is_vague: bool,
     /// Set for a field inside such a type, whose defaults and aliases only reading can show.
     pub(super) reread: Option<Reread>,
+    /// Whether that type does not even show if it has the field.
+    pub(super) is_unconfirmed: bool,
+    /// Whether the model reads no text as a number or a boolean.
+    pub(super) is_strict: bool,
 }
 
 /// All that tells what a path means.
@@ -61,6 +65,8 @@ impl<'a> Vocabulary<'a> {
             choices: &[],
             is_vague: false,
             reread: None,
+            is_unconfirmed: false,
+            is_strict: self.model.is_some_and(|model| !model.coerces),
         };
         for segment in &written.segments {
             if *segment != PathSegment::Each {
@@ -115,16 +121,21 @@ impl<'a> Vocabulary<'a> {
         let Some(shape) = self.model.map(|model| model.shape(found.shape)) else { return true };
         let (member, is_known) = match segment {
             PathSegment::Each => (None, shape.holds == ValueType::LIST || shape.holds.is_unknown()),
-            PathSegment::Name(name) => (shape.member_or_alias(name), shape.is_open()),
+            PathSegment::Name(name) => match shape.member_or_alias(name) {
+                Some(member) => (Some(member), true),
+                None => (None, shape.may_have(name)),
+            },
         };
-        found.is_vague |= shape.is_vague;
+        found.is_vague |= shape.is_vague && member.is_none();
+        found.is_unconfirmed |=
+            found.is_vague && *segment != PathSegment::Each && !shape.knows_names();
         let Place { path, fallbacks, .. } = &mut found.place;
         if let Some(member) = member.filter(|member| member.fallback != Fallback::default()) {
             fallbacks.push((path.segments.len(), member.fallback.clone()));
         }
         path.segments.push(member.map_or(segment.clone(), |it| PathSegment::Name(it.name.clone())));
         found.shape = member.map(|member| member.shape).or(shape.rest);
-        member.is_some() || is_known
+        is_known
     }
 }
 

@@ -88,6 +88,8 @@ impl Reading {
             choices: &[],
             is_vague: false,
             reread: None,
+            is_unconfirmed: false,
+            is_strict: false,
         }
     }
 }

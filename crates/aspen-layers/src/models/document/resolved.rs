@@ -115,7 +115,7 @@ impl ResolvedFields {
             Predicate::Not(part) => Predicate::Not(self.part(*part, locate, !is_negated)?.into()),
             Predicate::Field { path, test } if path == ID_PATH => {
                 let refusal =
-                    "ids are text, and sort as text; for a range of other values, compare a field";
+                    "ids are text, and sort as text; write the id as text, or compare a field";
                 let id = |it: &Element, is_bound| {
                     operand::id(it, is_bound).ok_or_else(|| InvalidRequest::new(refusal))
                 };
@@ -155,8 +155,10 @@ impl ResolvedFields {
                     || choices.is_empty()
                     || choices.iter().any(|it| found.place.form(it) == *form)
             };
+            let is_spelt = matches!(holds, ValueType::Number | ValueType::Bool)
+                && matches!(value, Element::String(_));
             operand::converted(holds, value, is_bound)
-                .filter(is_choice)
+                .filter(|form| is_choice(form) && !(is_spelt && found.is_strict))
                 .ok_or_else(|| mismatch(written, holds, choices, value))
         })?;
         if let Test::StartsWith(start) = &test {

@@ -1,4 +1,4 @@
-//! Errors about names that stand for more than one field or table.
+//! Errors about names that stand for more than one field, default or table.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -21,6 +21,8 @@ pub(super) struct NameClashes {
     mixed_id: Option<usize>,
     /// Whether a decoded row had no such field.
     lacks_id: AtomicBool,
+    /// A used field that a decoded row lacked, and whose default the models disagree on.
+    unknown_default: OnceLock<String>,
 }
 
 impl NameClashes {
@@ -45,7 +47,14 @@ impl NameClashes {
             is_named(name)
                 && matches!(source, ColumnSource::FieldOrId | ColumnSource::FieldOrIntegerId)
         });
-        Ok(Self { table, other_table, fields, mixed_id, lacks_id: AtomicBool::new(false) })
+        let (lacks_id, unknown_default) = Default::default();
+        Ok(Self { table, other_table, fields, mixed_id, lacks_id, unknown_default })
+    }
+
+    pub(super) fn note_unknown_default(&self, column: usize, field: &str) {
+        if let Some(Some(_)) = self.fields.get(column) {
+            self.unknown_default.get_or_init(|| field.to_owned());
+        }
     }
 
     pub(super) fn note(&self, column: usize, field: &str) {
@@ -58,7 +67,7 @@ impl NameClashes {
 impl LayerTable {
     /// Returns why a name in the query has no single meaning, by the rows that were decoded so far.
     pub fn ambiguity(&self) -> Option<String> {
-        let NameClashes { table, other_table, fields, .. } = &self.clashes;
+        let NameClashes { table, other_table, fields, unknown_default, .. } = &self.clashes;
         let (id, whole) = self.rows.built_in_names();
         let of_field = fields.iter().enumerate().find_map(|(position, field)| {
             let (field, (column, source)) = (field.as_ref()?.get()?, &self.columns[position]);
@@ -75,7 +84,14 @@ impl LayerTable {
             };
             Some(format!("{problem}; write _{whole} ->> '{field}' to read exactly that field"))
         });
-        of_field.or(other_table.as_ref().map(|other| {
+        let of_default = unknown_default.get().map(|field| {
+            format!(
+                "some documents of `{table}` lack `{field}`, and its models have had different \
+                 defaults for it; store the field in them with a bulk change, or write \
+                 _doc ->> '{field}'"
+            )
+        });
+        of_field.or(of_default).or(other_table.as_ref().map(|other| {
             format!("SQL ignores case, so one query cannot use both `{table}` and `{other}`")
         }))
     }

@@ -89,6 +89,7 @@ impl BulkRun {
         if self.checkpoint.is_none() {
             self.checkpoint = documents.database().run(async |tx| self.stored(&tx).await).await?;
         }
+        let is_first = self.checkpoint.is_none();
         let Checkpoint { last, end } = match self.checkpoint.clone() {
             Some(done) if done.last == done.end => return Ok(false),
             Some(checkpoint) => checkpoint,
@@ -103,6 +104,9 @@ impl BulkRun {
         let next = Query::new(filter).ascending(ID_PATH).limit(self.pace.size() as u64);
         let found = documents.select(&documents.snapshot().await?, next, [""; 0]).await?;
         self.ids = found.map_ok(|(id, _)| id).try_collect().await?;
+        if is_first && !self.ids.is_empty() {
+            self.confirm_names().await?;
+        }
         (self.is_last_step, self.began) = (self.ids.len() < self.pace.size(), runtime::now());
         Ok(true)
     }
@@ -113,6 +117,25 @@ impl BulkRun {
         let mut found = documents.select(&documents.snapshot().await?, highest, [""; 0]).await?;
         let end = found.try_next().await?.map(|(id, _)| id.to_string()).unwrap_or_default();
         Ok(Checkpoint { end, ..Checkpoint::default() })
+    }
+
+    /// Looks for a document with each name that the model cannot confirm. With a misspelt name,
+    /// `!=` would select them all.
+    async fn confirm_names(&self) -> Result<(), DocumentError> {
+        let (documents, mut paths) = (self.change.documents.using_index(ID_PATH), Vec::new());
+        self.change.filter.paths(&mut paths);
+        paths.retain(|path| documents.model.as_ref().is_some_and(|it| it.cannot_confirm(path)));
+        for path in paths {
+            let any = Query::new(!field(path.to_owned()).is_null()).ascending(ID_PATH).limit(1);
+            let mut found = documents.select(&documents.snapshot().await?, any, [""; 0]).await?;
+            found.try_next().await?.ok_or_else(|| {
+                InvalidRequest::new(format!(
+                    "no document has a field `{path}`, and the type does not show whether it \
+                     has one; correct the name, or use the collection without its type"
+                ))
+            })?;
+        }
+        Ok(())
     }
 
     /// Returns the documents to edit. Each further attempt of a step takes half as many.

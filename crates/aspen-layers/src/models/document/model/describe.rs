@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::kinds_of_types::{kind_of, samples};
 use super::probe::{Probe, Request, Seen};
+use super::tagged::{self, TaggedEnum, escaped};
 use super::{Member, Model, Reread, Shape, ValueType};
 use crate::FieldKind;
 use crate::models::declared::Missing;
@@ -42,8 +43,14 @@ impl Model {
             known: BTreeMap::new(),
             defaulted: Vec::new(),
             enums: Vec::new(),
+            tagged: Vec::new(),
         };
         describer.describe(&Path::default());
+        let mut roots = flattened.iter().map(|inner| inner.shape(Some(0)));
+        if roots.all(|root| !root.is_open() || root.knows_names()) {
+            let enums = flattened.iter().flat_map(|inner| &inner.shape(Some(0)).enums);
+            describer.shapes[0].enums.extend(enums.cloned());
+        }
         flattened.into_iter().for_each(|inner| describer.flatten(inner));
         describer.finish(std::any::type_name::<T>(), names)
     }
@@ -63,6 +70,15 @@ impl Path {
         path.parents.push(parent);
         path
     }
+
+    fn pointer(&self) -> String {
+        let step = |step: &Value| if step.is_null() { "0".to_owned() } else { name_of(step) };
+        self.steps.iter().map(|it| format!("/{}", escaped(&step(it)))).collect()
+    }
+}
+
+fn name_of(step: &Value) -> String {
+    step.as_str().map_or_else(|| step.to_string(), str::to_owned)
 }
 
 struct Describer {
@@ -79,6 +95,8 @@ struct Describer {
     /// whether they are optional.
     defaulted: Vec<(Path, usize, usize, bool)>,
     enums: Vec<(Path, usize)>,
+    /// The internally tagged enums, with a sample of each variant.
+    tagged: Vec<(Path, usize, Vec<Value>)>,
 }
 
 impl Describer {
@@ -142,8 +160,19 @@ impl Describer {
         self.shapes[at].is_vague = holds == ValueType::Any && !is_json;
         if holds == ValueType::LIST || holds == ValueType::Object {
             self.describe_rest(path, at, request);
+        } else if holds == ValueType::Any
+            && let Some(variants) = self.sample_variants(path, at)
+        {
+            self.tagged.push((path.clone(), at, variants));
         }
         (at, is_optional)
+    }
+
+    /// Gives a tagged enum its sample. Returns those of its variants, if all of them have one.
+    fn sample_variants(&mut self, path: &Path, at: usize) -> Option<Vec<Value>> {
+        let variants = tagged::variants(&|value| self.refusal(path, value), &self.candidates);
+        self.samples[at] = Some(variants.iter().flatten().next()?.clone());
+        variants.into_iter().collect()
     }
 
     fn describe_rest(&mut self, path: &Path, at: usize, request: Request) {
@@ -208,7 +237,13 @@ impl Describer {
             }
         }
         self.shapes[at].members = members.into_iter().map(|(member, _)| member).collect();
-        self.samples[at] = Some(sample.into());
+        let sample = Value::from(sample);
+        // An adjacently tagged enum looks like a struct of its tag and its content.
+        let may_be_enum = names.len() == 2 && self.refusal(path, &sample).is_some();
+        self.samples[at] = Some(sample);
+        if may_be_enum {
+            self.sample_variants(path, at);
+        }
     }
 
     /// serde lists the names of a field next to each other, and refuses two of them at once.
@@ -250,6 +285,7 @@ impl Describer {
         // A position past the last shape allows everything.
         let others = outer.is_open().then(|| outer.rest.unwrap_or(usize::MAX / 2));
         self.shapes[0].rest = self.shapes[0].rest.or(others);
+        self.shapes[0].is_vague |= outer.is_vague;
         self.shapes[0].members.extend(outer.members);
         if let (Some(Value::Object(own)), Some(Value::Object(more))) =
             (&mut self.samples[0], inner.sample)
@@ -267,9 +303,16 @@ impl Describer {
         for (path, at) in std::mem::take(&mut self.enums) {
             self.remove_aliases(&path, at);
         }
-        // A field may be written without being read.
-        let written =
-            self.samples[0].as_ref().and_then(|sample| self.written(&Path::default(), sample));
+        for (path, at, variants) in std::mem::take(&mut self.tagged) {
+            let documents = variants.iter().map(|it| self.written_document(&path, it));
+            let (reread, pointer) = (self.reread, path.pointer());
+            let documents = documents.collect::<Option<_>>();
+            let known = documents.map(|documents| TaggedEnum { reread, documents, pointer });
+            self.shapes[at].enums.extend(known);
+        }
+        // A field may be written without being read. Those of an enum stay its own.
+        let sample = self.samples[0].as_ref().filter(|_| !self.shapes[0].is_vague);
+        let written = sample.and_then(|sample| self.written(&Path::default(), sample));
         let written = written.iter().filter_map(Value::as_object).flat_map(Map::keys);
         for name in written.map(String::as_str).chain(names.iter().copied()) {
             if self.shapes[0].member_or_alias(name).is_none() {
@@ -329,7 +372,10 @@ impl Describer {
 
     /// Puts a value into a sample document, and returns it as the type writes it.
     fn written(&self, path: &Path, value: &Value) -> Option<Value> {
-        let name = |step: &Value| step.as_str().map_or_else(|| step.to_string(), str::to_owned);
+        self.written_document(path, value)?.pointer(&path.pointer()).cloned()
+    }
+
+    fn written_document(&self, path: &Path, value: &Value) -> Option<Value> {
         let mut document = value.clone();
         for (step, parent) in path.steps.iter().zip(&path.parents).rev() {
             let is_struct = self.shapes[*parent].holds == ValueType::Object;
@@ -337,12 +383,10 @@ impl Describer {
                 self.samples[*parent].clone().filter(|_| is_struct).unwrap_or(json!({}));
             match step {
                 Value::Null => outer = json!([document]),
-                _ => drop(outer.as_object_mut()?.insert(name(step), document)),
+                _ => drop(outer.as_object_mut()?.insert(name_of(step), document)),
             }
             document = outer;
         }
-        let written = catch_unwind(|| (self.reread)(&document)).ok()??;
-        let mut steps = path.steps.iter();
-        steps.try_fold(&written, |at, step| at.get(0).or_else(|| at.get(name(step)))).cloned()
+        catch_unwind(|| (self.reread)(&document)).ok()?
     }
 }

@@ -3,6 +3,7 @@
 use aspen_core::InvalidRequest;
 use serde_json::{Map, Value};
 
+use super::tagged::escaped;
 use super::{Model, ValueType};
 use crate::document::field::{FieldPath, PathSegment};
 use crate::document::{DocumentError, Patch};
@@ -44,14 +45,16 @@ impl Model {
                 items.into_iter().map(|item| self.renamed(shape.rest, item, unknown)).collect()
             }
             Value::Object(fields)
-                if shape.holds == ValueType::Object || !shape.members.is_empty() =>
+                if shape.holds == ValueType::Object
+                    || shape.knows_names()
+                    || !shape.members.is_empty() =>
             {
                 let is_taken = |stored: &str| fields.contains_key(stored);
                 let mut renamed = Map::new();
                 for (name, value) in &fields {
                     let member = shape.member_or_alias(name);
                     // Removing a field that the model no longer has is no mistake.
-                    if member.is_none() && !shape.is_open() && !value.is_null() {
+                    if member.is_none() && !value.is_null() && !shape.may_have(name) {
                         unknown.get_or_insert_with(|| name.clone());
                     }
                     let stored = shape.member(name).map(|it| &it.name).filter(|it| !is_taken(it));
@@ -86,12 +89,13 @@ impl Model {
         for name in pointer.split('/').skip(1).map(unescaped) {
             let shape = self.shape(at);
             let member = shape.member_or_alias(&name);
-            if member.is_none() && shape.holds == ValueType::Object && !shape.is_open() {
+            let has_names = shape.holds == ValueType::Object || shape.knows_names();
+            if member.is_none() && has_names && !shape.may_have(&name) {
                 unknown.get_or_insert_with(|| pointer.to_owned());
             }
             at = member.map(|member| member.shape).or(shape.rest);
             let name = shape.member(&name).map_or(&name, |member| &member.name);
-            stored = format!("{stored}/{}", name.replace('~', "~0").replace('/', "~1"));
+            stored = format!("{stored}/{}", escaped(name));
         }
         (stored, at)
     }

@@ -1,0 +1,96 @@
+//! The variants and names of a tagged enum, which serde does not show to a deserializer.
+//!
+//! Its errors name the tag, the variants and each missing field, which is enough to build a sample
+//! of each variant. A name is one of the enum's if adding it to a sample has an effect.
+
+use std::panic::catch_unwind;
+
+use serde_json::{Value, json};
+
+use super::Reread;
+
+/// The most fields that a sample is given.
+const SAMPLE_FIELDS_MAX: usize = 200;
+
+/// No type has a field or a variant of this name.
+const NO_NAME: &str = "\0";
+
+/// Returns the error with which a type refuses a value.
+type Refusal<'a> = &'a dyn Fn(&Value) -> Option<String>;
+
+/// Returns a sample of each variant that has one. A type without a tag has no variants.
+pub(super) fn variants(refusal: Refusal<'_>, candidates: &[Value]) -> Vec<Option<Value>> {
+    let error = refusal(&json!({})).unwrap_or_default();
+    let Some(tag) = missing_field(&error) else { return Vec::new() };
+    let names = listed_variants(refusal(&json!({ tag: NO_NAME })));
+    names.into_iter().map(|name| completed(json!({ tag: name }), refusal, candidates)).collect()
+}
+
+fn missing_field(error: &str) -> Option<&str> {
+    error.strip_prefix("missing field `")?.strip_suffix('`')
+}
+
+/// Reads "unknown variant `x`, expected one of `a`, `b`".
+fn listed_variants(error: Option<String>) -> Vec<Value> {
+    let error = error.filter(|it| it.starts_with("unknown variant `")).unwrap_or_default();
+    error.split('`').skip(3).step_by(2).map(Value::from).collect()
+}
+
+/// Adds the fields that the type misses, to whichever object makes that error go away.
+fn completed(mut sample: Value, refusal: Refusal<'_>, candidates: &[Value]) -> Option<Value> {
+    let mut objects = vec![String::new()];
+    for _ in 0..SAMPLE_FIELDS_MAX {
+        let Some(error) = refusal(&sample) else { return Some(sample) };
+        let name = missing_field(&error)?;
+        let is_further = |next: &Value| {
+            refusal(next).is_none_or(|next| next != error && missing_field(&next).is_some())
+        };
+        let (object, next) = objects.iter().rev().find_map(|object| {
+            sample.pointer(object)?.get(name).is_none().then_some(())?;
+            let with = |value: &Value| with_field(&sample, object, name, value);
+            let listed = listed_variants(refusal(&with(&NO_NAME.into())?));
+            Some((object, listed.iter().chain(candidates).filter_map(with).find(is_further)?))
+        })?;
+        let added = format!("{object}/{}", escaped(name));
+        objects.extend(next.pointer(&added)?.is_object().then_some(added));
+        sample = next;
+    }
+    None
+}
+
+/// Returns a name as a step of a JSON Pointer.
+pub(super) fn escaped(name: &str) -> String {
+    name.replace('~', "~0").replace('/', "~1")
+}
+
+fn with_field(sample: &Value, object: &str, name: &str, value: &Value) -> Option<Value> {
+    let mut sample = sample.clone();
+    sample.pointer_mut(object)?.as_object_mut()?.insert(name.to_owned(), value.clone());
+    Some(sample)
+}
+
+/// A tagged enum whose variants all have a sample.
+#[derive(Clone, Debug)]
+pub(super) struct TaggedEnum {
+    pub(super) reread: Reread,
+    /// A whole document for each variant, as the type writes it.
+    pub(super) documents: Vec<Value>,
+    /// The JSON Pointer of the enum in those documents.
+    pub(super) pointer: String,
+}
+
+impl TaggedEnum {
+    /// Returns whether some variant writes or reads a field of this name.
+    pub(super) fn has_field(&self, name: &str) -> bool {
+        let writes = |document: &Value| document.pointer(&self.pointer)?.get(name).map(drop);
+        let reads = |document: &Value| {
+            let values = [json!(null), json!(false), json!(0), json!(""), json!([]), json!({})];
+            let read = |name, value| {
+                let changed = with_field(document, &self.pointer, name, value)?;
+                catch_unwind(|| (self.reread)(&changed)).ok()?
+            };
+            values.iter().any(|value| read(name, value) != read(NO_NAME, value))
+        };
+        self.documents.iter().any(|it| writes(it).is_some()) || self.documents.iter().any(reads)
+    }
+}
