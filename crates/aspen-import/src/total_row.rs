@@ -5,8 +5,11 @@ use aspen_layers::document::tabular::parse_number;
 use crate::ImportError;
 use crate::reader::{Content, FoundRecord, Row};
 
-const LABELS: [&str; 8] =
-    ["total", "totals", "subtotal", "sum", "totale", "totaal", "summe", "gesamt"];
+const LABELS: &str =
+    "total totals subtotal sum totale totaal eindtotaal summe gesamt gesamtergebnis";
+
+/// Any other word before a label may make it a name, such as `Colgate Total`.
+const QUALIFIERS: &str = "grand gross net overall sub";
 
 const FLAGS: &str = "pass --total-row skip or --total-row keep";
 
@@ -23,7 +26,17 @@ pub(crate) fn is_labelled(row: &Row) -> bool {
 /// Returns whether a cell is like `Total`, `Total sales` or `Grand total`.
 pub(crate) fn is_label(cell: &str) -> bool {
     let mut words = cell.trim_end_matches([' ', ':']).splitn(2, ' ');
-    words.any(|word| LABELS.iter().any(|known| known.eq_ignore_ascii_case(word)))
+    words.any(|word| is_listed(word, LABELS))
+}
+
+fn is_listed(word: &str, list: &str) -> bool {
+    list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
+}
+
+/// Returns whether a row's label cannot be the name of something.
+fn is_plainly_labelled(row: &Row) -> bool {
+    let first = row.filled().next().and_then(|cell| cell.split([' ', ':']).next());
+    is_labelled(row) && first.is_some_and(|it| is_listed(it, LABELS) || is_listed(it, QUALIFIERS))
 }
 
 /// Returns whether a row has nothing but numbers after an empty first cell, as a total may.
@@ -77,8 +90,9 @@ pub(crate) fn is_skipped(
     let is_one_word = total.filled().next().is_some_and(|label| !label.contains(' '));
     let is_doubtful = labels == 1 && (add_up.contains(&true) || is_last && is_one_word);
     let problem = match (add_up.contains(&true), add_up.contains(&false)) {
-        (true, false) if labels == 1 => return Ok(true),
-        (true, false) => "it is one of several rows of totals",
+        (true, false) if labels > 1 => "it is one of several rows of totals",
+        (true, false) if is_plainly_labelled(total) => return Ok(true),
+        (true, false) => "it has the sums of other rows, but its label may be a name",
         (_, true) if is_doubtful => "it is labelled as a total, but not all its numbers are sums",
         _ => return Ok(false),
     };

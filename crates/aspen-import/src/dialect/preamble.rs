@@ -28,11 +28,12 @@ pub(super) fn lines_to_skip(
     else {
         return Ok(0);
     };
-    let (_, rows) = numbered_rows(input, request.with_separator(input, request.style()));
+    let (numbers, rows) = numbered_rows(input, request.with_separator(input, request.style()));
     let first = rows.first().cloned().unwrap_or_default();
     let is_comment = first.cell(0).starts_with("# ");
     // A first row that has a name for every cell stays the header.
     let fits = !rows.is_empty()
+        && !has_wide_title(&numbers, &rows)
         && rows.iter().chain([&row]).all(|row| row.filled_width() <= first.width());
     let lines = line - 1;
     let names = excerpt(row.filled().collect::<Vec<_>>().join(", ").as_bytes(), 60);
@@ -85,6 +86,9 @@ fn later_header(request: &DialectRequest<'_>, input: &Input) -> Option<LaterHead
 /// Returns the index of the first row that is not a title, and whether that is certain.
 fn below_titles(lines: &[u64], rows: &[Row]) -> Option<(usize, bool)> {
     let first = rows.first()?;
+    if has_wide_title(lines, rows) {
+        return Some((1, true));
+    }
     let mut counts: Vec<usize> = rows.iter().map(|row| row.filled().count()).collect();
     counts.sort_unstable();
     let usual = counts[counts.len() * 3 / 4];
@@ -107,6 +111,20 @@ fn below_titles(lines: &[u64], rows: &[Row]) -> Option<(usize, bool)> {
     let is_complete = row.filled().count() == row.width();
     let is_prose = row.cell(1).starts_with(' ');
     Some((dense, (has_names(dense) || is_set_apart) && is_complete && !is_prose))
+}
+
+/// Returns whether a row such as `Sales, March 2026` and an empty line stand above a header. The
+/// title may have as many cells as the table.
+fn has_wide_title(lines: &[u64], rows: &[Row]) -> bool {
+    let ([first_line, second_line, ..], [first, second, below @ ..]) = (lines, rows) else {
+        return false;
+    };
+    let is_prose = |row: &Row| row.cell(1).starts_with(' ');
+    *second_line > first_line + 1
+        && (first.filled().any(is_value) || is_prose(first) && !is_prose(second))
+        && second.filled().count() == second.width()
+        && below.iter().all(|row| row.filled_width() <= second.width())
+        && is_header(second, below)
 }
 
 /// Returns the lines and cells of the rows before the first invalid one, which may be the header.

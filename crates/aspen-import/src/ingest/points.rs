@@ -15,8 +15,8 @@ use super::point_rules::PointRules;
 use crate::ImportError;
 use crate::format::json_fields;
 use crate::reader::{Content, FoundRecord, Input, Layout, RecordReader, Row, Source, unreadable};
-use crate::text;
 use crate::time::zone_named;
+use crate::{text, total_row};
 
 /// The longest point in a file, in bytes: far more than the longest series needs.
 const POINT_RECORD_BYTES_MAX: usize = 64 * 1024;
@@ -51,6 +51,12 @@ struct RawPoint {
     is_padded: bool,
 }
 
+impl RawPoint {
+    fn is_total(&self) -> bool {
+        total_row::is_label(&self.time)
+    }
+}
+
 /// Decides the formats of the time and value columns from the beginning of the input.
 fn detect_formats(input: &Input, rules: &PointRules, settings: &IngestSettings) -> CellFormats {
     let separator = match rules.layout {
@@ -62,7 +68,8 @@ fn detect_formats(input: &Input, rules: &PointRules, settings: &IngestSettings) 
     let mut influx = InfluxFields::default();
     for record in input.sample(rules.layout) {
         let points = raw_points(record, &mut columns, &mut influx, rules);
-        for point in points.ok().flatten().and_then(Result::ok).unwrap_or_default() {
+        let points = points.ok().flatten().and_then(Result::ok).unwrap_or_default();
+        for point in points.into_iter().filter(|point| !point.is_total()) {
             sample.times.push(point.time);
             sample.values.extend((!point.is_json_number).then_some(point.value));
         }
@@ -108,6 +115,10 @@ impl PointReader {
             let raw = raw_points(record, &mut self.columns, &mut self.influx, &self.rules);
             self.formats.warnings.append(&mut self.influx.warnings);
             let Some(raw) = raw.map_err(at)? else { continue };
+            if raw.iter().flatten().any(RawPoint::is_total) {
+                self.formats.warnings.push(format!("line {line} is a total, and is not stored"));
+                continue;
+            }
             let parse = |raw| Ok((self.point(&raw)?, raw));
             let points: Result<Vec<_>, _> =
                 raw.and_then(|raw| raw.into_iter().map(parse).collect());

@@ -49,6 +49,14 @@ async fn unambiguous_files_need_no_flag() {
         ("Weight (kg)\n3.10\n2.7\n", json!([{"Weight (kg)": 3.1}, {"Weight (kg)": 2.7}])),
         ("height\n1.1\n1.20\n", json!([{"height": 1.1}, {"height": 1.2}])),
         ("crate\n3.9\n3.10\n", json!([{"crate": "3.9"}, {"crate": "3.10"}])),
+        ("conversion_rate\n12.50\n", json!([{"conversion_rate": 12.5}])),
+        ("code_coverage\n12.50\n", json!([{"code_coverage": 12.5}])),
+        ("OSVersion\n12.50\n", json!([{"OSVersion": "12.50"}])),
+        ("version no\n12.50\n", json!([{"version no": "12.50"}])),
+        ("pH\n3.9\n3.10\n", json!([{"pH": 3.9}, {"pH": 3.1}])),
+        ("Date,2026-03-01\n\nregion,units\nN,10\n", json!([{"region": "N", "units": 10}])),
+        ("Sales, March\n\nregion,units\nN,10\n", json!([{"region": "N", "units": 10}])),
+        ("a,n\nx,1\nGrand Total,1\n", json!([{"a": "x", "n": 1}])),
         ("unitPrice\n3.9\n3.10\n", json!([{"unitPrice": 3.9}, {"unitPrice": 3.1}])),
         ("cost\n9.5\n3.10\n", json!([{"cost": 9.5}, {"cost": 3.1}])),
         ("a,n\nx,2\nTotal sales,2\nnote,\n", json!([{"a": "x", "n": 2}, {"a": "note", "n": null}])),
@@ -88,6 +96,11 @@ async fn a_refusal_names_the_flag_that_loads_the_file() {
             b"a,n\nx,1\ny,2\n,3\n",
             "--total-row skip",
             json!([{"a": "x", "n": 1}, {"a": "y", "n": 2}]),
+        ),
+        (
+            b"a,n\nx,1\nPaste Total,1\n",
+            "--total-row keep",
+            json!([{"a": "x", "n": 1}, {"a": "Paste Total", "n": 1}]),
         ),
         (b"lib\n3.10\n2.7\n", "--type lib=text", json!([{"lib": "3.10"}, {"lib": "2.7"}])),
         (
@@ -237,4 +250,18 @@ async fn a_query_without_a_start_covers_what_is_retained_or_fails() {
     assert!(shell.ok(&format!("ts query hours {sum}")).await.ends_with(",3\n"));
     shell.fails(&format!("ts query hours {sum} --window 5m"), "retention has removed").await;
     assert!(shell.ok(&format!("ts query points {sum} --window 1y")).await.ends_with(",2\n"));
+}
+
+#[tokio::test]
+async fn a_total_below_a_series_is_no_point() {
+    let shell = Shell::new();
+    for (name, content, stored) in [
+        ("m", "date,sales\n2026-01-01,10\n2026-01-02,20\nTotal,30\n", "stored 2 points\n"),
+        ("n", "metric,time,value\ntotal,2026-01-01,10\n", "stored 1 point\n"),
+    ] {
+        shell.write("a", content.as_bytes());
+        shell.ok(&format!("ts create {name}")).await;
+        let (output, _) = shell.run(&format!("ts ingest {name} ~/a")).await.unwrap();
+        assert_eq!(output, stored);
+    }
 }

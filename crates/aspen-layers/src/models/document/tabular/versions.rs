@@ -5,17 +5,22 @@ use super::excerpt;
 /// In a column without a telling name, a higher part after the point is taken for cents.
 const MINOR_VERSION_MAX: &str = "30";
 
-/// A column whose name has a word with such an ending holds versions or codes.
-const VERSION_ENDINGS: [&str; 3] = ["version", "release", "code"];
+/// A column whose name ends with one of these words holds versions or codes.
+const VERSIONS: &str = "appversion code diagnosis icd release sku version versions";
+
+/// These words say nothing about the word before them.
+const FILLERS: &str = "id name no num number str string";
 
 /// A column with such a name holds versions.
 const PRODUCTS: &str =
-    "api firmware go kernel kubernetes node os perl php py python ruby rust sdk ver";
+    "api firmware go kernel kubernetes node os perl php py python ruby rust sdk tag ver";
 
 /// A column whose name has one of these words holds quantities.
-const QUANTITIES: &str = "amount area avg balance cost depth discount distance duration fee height \
-    kg km length margin mass mean percent price quantity qty rate rating ratio revenue salary \
-    score size speed tax temp temperature total value volume weight width";
+const QUANTITIES: &str = "amount area average avg balance cm cost depth discount distance duration \
+    eur fee gb gpa height hours kg km kwh latency length load margin mass mb mean minutes mm ms \
+    pct percent ph precio preis pressure price prix quantity qty rate rating ratio revenue salary \
+    sales score seconds size speed tax temp temperature time total usd value voltage volume weight \
+    width";
 
 #[derive(Debug, Default)]
 pub(super) struct VersionEvidence {
@@ -46,9 +51,9 @@ impl VersionEvidence {
     }
 
     pub(super) fn shows_versions(&self, name: &str) -> bool {
-        let is_named = has_word(name, |word| VERSION_ENDINGS.iter().any(|it| word.ends_with(it)))
-            || !self.has_decimal
-                && PRODUCTS.split(' ').any(|product| product.eq_ignore_ascii_case(name.trim()));
+        let last_word = words(name).into_iter().rfind(|word| !is_listed(word, FILLERS));
+        let is_named = last_word.is_some_and(|word| is_listed(&word, VERSIONS))
+            || !self.has_decimal && is_listed(name.trim(), PRODUCTS);
         let has_pair = self.with_final_zero & self.with_one_digit != 0;
         (self.with_zero.is_some() && is_named) || (has_pair && self.unclear_cell(name).is_some())
     }
@@ -59,16 +64,26 @@ impl VersionEvidence {
         self.with_zero.as_ref().filter(|_| {
             (self.with_final_zero != 0 && self.with_one_digit != 0)
                 && !self.has_decimal
-                && !has_word(name, |word| QUANTITIES.split(' ').any(|it| it == word))
+                && !words(name).iter().any(|word| is_listed(word, QUANTITIES))
         })
     }
 }
 
-/// Tests the words of a name such as `unit_price` or `unitPrice`, in lower case.
-fn has_word(name: &str, is_wanted: impl Fn(&str) -> bool) -> bool {
-    let continues = |one: &char, next: &char| {
-        one.is_alphabetic() && next.is_alphabetic() && !(one.is_lowercase() && next.is_uppercase())
-    };
+fn is_listed(word: &str, list: &str) -> bool {
+    list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
+}
+
+/// Splits a name such as `unit_price`, `unitPrice` or `OSVersion`.
+fn words(name: &str) -> Vec<String> {
     let characters = Vec::from_iter(name.chars());
-    characters.chunk_by(continues).any(|word| is_wanted(&String::from_iter(word).to_lowercase()))
+    let mut spaced = String::new();
+    for (at, character) in characters.iter().enumerate() {
+        let is_lower = |at| characters.get(at).is_some_and(|it: &char| it.is_lowercase());
+        // In `pH`, a single letter is no word.
+        if character.is_uppercase() && (at > 1 && is_lower(at - 1) || is_lower(at + 1)) {
+            spaced.push(' ');
+        }
+        spaced.push(if character.is_alphabetic() { *character } else { ' ' });
+    }
+    spaced.split_whitespace().map(str::to_owned).collect()
 }
