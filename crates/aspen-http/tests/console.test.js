@@ -79,7 +79,7 @@ test("keys update live, and an edit never overwrites another client's", async (t
   await control("Value").fill("mine");
   await api.ok(`PUT kv/${NAME}?ttl_ms=3600000`, "theirs");
   await press("Save");
-  await see("Another client has changed this key");
+  await see("This key has changed since you opened it");
   await press("Cancel");
   await see("theirs", "Key");
   await see(`first ${MARKUP}`, "History");

@@ -8,7 +8,7 @@ import { button, dialog, el, failure, field, fill, form, input, viewer } from ".
 /** @import { Entry } from "./key-detail.js" */
 
 const CHANGED =
-  "Another client has changed this key, so nothing was written. Close this dialog to see it.";
+  "This key has changed since you opened it, so nothing more was written. Close this dialog to see it.";
 
 /** Any namespace may precede a layer's prefix. @type {[RegExp, string][]} */
 const LAYER_KEYS = [
