@@ -46,6 +46,8 @@ const NUMBER_FUNCTIONS: [&str; 9] =
 pub(super) fn type_flags(value: ValueRef<'_>) -> u16 {
     match value {
         ValueRef::Integer(_) | ValueRef::Real(_) => NUMBER,
+        // No number in a query equals it, because such a literal is refused.
+        ValueRef::Text(text) if is_large_integer(text) => TEXT | DECIMAL_TEXT,
         ValueRef::Text(text @ [b'0'..=b'9' | b'-' | b'+', ..]) if Number::of(value).is_some() => {
             let is_decimal = text.contains(&b'.') || text.len() > 18;
             TEXT | NUMERIC_TEXT | if is_decimal { DECIMAL_TEXT } else { 0 }
@@ -62,6 +64,12 @@ pub(super) fn type_flags(value: ValueRef<'_>) -> u16 {
         ValueRef::Text(_) => TEXT | NO_NUMBER,
         ValueRef::Null | ValueRef::Blob(_) => 0,
     }
+}
+
+/// Returns whether a text is an unsigned 64-bit integer that no signed one holds.
+fn is_large_integer(text: &[u8]) -> bool {
+    let parsed = || str::from_utf8(text).ok()?.parse::<u64>().ok();
+    matches!(text.len(), 19 | 20) && parsed().is_some_and(|it| i64::try_from(it).is_err())
 }
 
 /// Recognizes JSON by its ends. Parsing every document that a query reads would take too long.
@@ -118,6 +126,8 @@ pub(super) struct QueryText {
     pub(super) shares_names: bool,
     pub(super) sorted: SortedTerms,
     pub(super) paths: Vec<ComparedPath>,
+    /// An integer in the query that SQLite takes for a float.
+    pub(super) rounded_integer: Option<String>,
 }
 
 impl ShardedSql {
@@ -132,16 +142,21 @@ impl ShardedSql {
 impl QueryText {
     pub(super) fn new(query: &str, parameters: &SqlParameters) -> Self {
         let (sorted, paths) = (SortedTerms::of(query), ComparedPath::all_in(query, parameters));
-        Self { sorted, paths, ..Self::without_terms(query, parameters) }
+        let texts = token_texts(query);
+        let is_rounded =
+            |pair: &&[(_, &str)]| pair[0].1 != "-" && is_large_integer(pair[1].1.as_bytes());
+        let rounded_integer = texts.windows(2).find(is_rounded).map(|pair| pair[1].1.to_owned());
+        Self { sorted, paths, rounded_integer, ..Self::without_terms(query, parameters) }
     }
 
-    /// Leaves `sorted` and `paths` empty.
+    /// Leaves `sorted`, `paths` and `rounded_integer` empty.
     pub(super) fn without_terms(query: &str, parameters: &SqlParameters) -> Self {
         let tokens = tokenize(query, parameters);
         let comparisons = comparisons(&tokens);
         let scopes = tokens.iter().filter(|token| token.is(&["SELECT", "NATURAL"])).count();
-        let (sorted, paths) = Default::default();
-        Self { names: names(&tokens), tokens, comparisons, shares_names: scopes > 1, sorted, paths }
+        let (sorted, paths, rounded_integer) = Default::default();
+        let (names, shares_names) = (names(&tokens), scopes > 1);
+        Self { names, tokens, comparisons, shares_names, sorted, paths, rounded_integer }
     }
 
     /// Returns the comparisons, with `column` in place of each `alias` that `is_alias` accepts and

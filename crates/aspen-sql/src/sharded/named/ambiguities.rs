@@ -53,6 +53,12 @@ pub(super) fn find(tables: &[Arc<OpenTable>], text: &QueryText) -> Option<String
     if text.names.iter().any(|name| is_one_of(name, &["typeof", "json_type"])) {
         return None;
     }
+    if let Some(digits) = text.rounded_integer.as_ref().filter(|_| !tables.is_empty()) {
+        return Some(format!(
+            "SQLite would round the integer {digits}; write '{digits}' to test a column for \
+             equality, or {digits}.0 for a float"
+        ));
+    }
     let of_values = |table: &Arc<OpenTable>| {
         let sorted = sorted_as_text(table, text).or_else(|| word_as_maximum(table, text));
         sorted.or_else(|| table.path_mismatch.get().cloned())
@@ -90,8 +96,8 @@ fn nested_as_text(
 fn sorted_as_text(table: &OpenTable, text: &QueryText) -> Option<String> {
     if let Some(path) = text.sorted.paths.iter().find(|path| table.rows.has_kind_at(path)) {
         return Some(format!(
-            "`->>` returns `{path}` of `{}` as it is stored, which may not compare by value; name \
-             its column, or pass it to CAST(… AS NUMERIC) or unixepoch(…, 'subsec')",
+            "`->>` returns `{path}` of `{}` as it is stored, which may not compare by value; pass \
+             it to CAST(… AS NUMERIC) or unixepoch(…, 'subsec'), or name its column if it has one",
             table.name
         ));
     }
@@ -138,8 +144,9 @@ fn word_as_maximum(table: &OpenTable, text: &QueryText) -> Option<String> {
 
 fn decimals_as_text(table: &str, name: &str) -> String {
     format!(
-        "column `{name}` of `{table}` holds decimals as text, which does not sort by value; write \
-         CAST(\"{name}\" AS NUMERIC), which keeps 15 digits, or CAST(\"{name}\" AS TEXT)"
+        "column `{name}` of `{table}` holds large integers or decimals as text, which does not \
+         sort by value; write CAST(\"{name}\" AS NUMERIC), which keeps 15 digits, or \
+         CAST(\"{name}\" AS TEXT)"
     )
 }
 
@@ -241,7 +248,7 @@ fn mixed_types(
     }
     if let Some(found) = column(&pair.left, DECIMAL_TEXT).filter(|it| !it.has_text_affinity)
         && pair.is_ordering
-        && is_constant(&pair.right, NUMERIC_TEXT)
+        && is_constant(&pair.right, NUMERIC_TEXT | DECIMAL_TEXT)
     {
         return Some(decimals_as_text(found.table, &found.name));
     }

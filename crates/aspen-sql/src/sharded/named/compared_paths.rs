@@ -7,7 +7,8 @@ use rusqlite::types::ValueRef;
 use serde_json::Value as Json;
 
 use super::super::text::{
-    NESTED, NUMBER, QueryText, SimpleComparison, SqlToken, is_name, token_texts, type_flags,
+    DECIMAL_TEXT, NESTED, NUMBER, QueryText, SimpleComparison, SqlToken, is_name, token_texts,
+    type_flags,
 };
 use super::ambiguities::{advice, is_mistaken_beside_numbers, text_types};
 use super::sorted_terms::QueryTokens;
@@ -86,7 +87,10 @@ impl ComparedPath {
             0 => return None,
             NUMBER => text_types(is_ordering) | NESTED,
             _ if flags & NESTED != 0 => is_ordering.then_some(NUMBER)?,
-            _ if is_mistaken_beside_numbers(flags, is_ordering) => NUMBER | NESTED,
+            // `->>` rounds a large integer, which a column shows as text.
+            _ if is_mistaken_beside_numbers(flags, is_ordering) || flags & DECIMAL_TEXT != 0 => {
+                NUMBER | NESTED
+            }
             _ => NESTED,
         };
         let steps = path.get(1..)?.replace(['"', ']'], "").replace(['.', '['], "/");

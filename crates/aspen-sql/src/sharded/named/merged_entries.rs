@@ -12,6 +12,7 @@ use super::ValueRange;
 use super::index_search::{read_pages, scans_of};
 use super::open_table::OpenTable;
 use super::order::OrderTerm;
+use crate::run::value_ref;
 
 /// The most ranges that are merged, and the bytes of all their pages.
 const MERGED_SCANS_MAX: usize = 2_048;
@@ -79,6 +80,8 @@ impl MergedEntries {
             let first = (self.runs.iter_mut())
                 .min_by(|one, other| term.compare(&one.entries[0].1, &other.entries[0].1));
             let Some(entry) = first.and_then(|run| run.entries.pop_front()) else { break };
+            // SQLite may never read a column that only orders the rows.
+            table.note_type(term.column, value_ref(&entry.1));
             if self.skipped.as_ref().is_none_or(|value| term.compare(value, &entry.1).is_ne()) {
                 self.ahead.push_back(entry);
             }

@@ -6,7 +6,7 @@ use rusqlite::{Connection, Error, OptionalExtension};
 use super::cursor::NamedSearch;
 use super::open_table::OpenTable;
 use super::order::OrderTerm;
-use crate::run::bind;
+use crate::run::{bind, value_ref};
 
 pub(super) struct SortedRows {
     connection: Connection,
@@ -35,7 +35,9 @@ impl SortedRows {
                 let mut insert = connection.prepare_cached(&insert)?;
                 insert.raw_bind_parameter(1, &entry[..])?;
                 for (number, term) in (2..).zip(order) {
-                    bind(&mut insert, number, row.get(term.column).unwrap_or(&SqlValue::Null))?;
+                    let value = row.get(term.column).unwrap_or(&SqlValue::Null);
+                    table.note_type(term.column, value_ref(value));
+                    bind(&mut insert, number, value)?;
                 }
                 insert.raw_execute()?;
             }

@@ -28,6 +28,7 @@ const CONVERSIONS: [&str; 17] = [
     "strftime",
 ];
 const OPERATORS: [&str; 9] = ["+", "-", "*", "/", "||", "IS", "LIKE", "GLOB", "ISNULL"];
+const EQUALITIES: [&str; 5] = ["=", "==", "!=", "<>", "IN"];
 
 #[derive(Default)]
 pub(in crate::sharded) struct SortedTerms {
@@ -35,9 +36,10 @@ pub(in crate::sharded) struct SortedTerms {
     pub(super) sorted: BTreeSet<String>,
     /// The names that are the whole argument of `max`, in lower case.
     pub(super) maximized: BTreeSet<String>,
-    /// The names that are neither converted nor just shown, in lower case.
+    /// The names that are not just converted, shown or tested for equality, in lower case.
     pub(super) used: BTreeSet<String>,
-    /// The same for JSON paths, without `$.`. Each is also listed with its column before it.
+    /// The JSON paths that are neither converted nor just shown, without `$.`. Each is also listed
+    /// with its column before it.
     pub(super) paths: BTreeSet<String>,
 }
 
@@ -130,7 +132,10 @@ impl SortedTerms {
                     && tokens.is(before, &["BY", ","])
                     && tokens.is(after, &TERM_ENDS);
                 terms.sorted.extend((is_extreme || is_ordered).then(|| name.to_lowercase()));
-                terms.used.insert(name.to_lowercase());
+                let is_equated = tokens.is(before, &EQUALITIES)
+                    || tokens.is(after, &EQUALITIES)
+                    || tokens.is(before.wrapping_sub(1), &["GROUP"]);
+                terms.used.extend((!is_equated).then(|| name.to_lowercase()));
             }
         }
         terms
