@@ -343,3 +343,53 @@ def test_a_partial_index_keeps_serving_its_filter(db):
     tasks = db.collection("t", model=Task, indexes=[Index("open", "rank", only="done = false")])
     assert tasks.count("done = false", index="open") == 2
     assert db.collection("t", model=Task).count("done = false", index="open") == 2
+
+
+class Tabby(BaseModel):
+    kind: Literal["cat"] = "cat"
+    lives: int = 9
+
+
+class Dog(BaseModel):
+    kind: Literal["dog"]
+    lives: int = 1
+
+
+class Fish(BaseModel):
+    kind: Literal["fish"]
+
+
+@dataclass
+class Card:
+    number: str
+    tries: int = 3
+
+
+@dataclass
+class Bank:
+    iban: str
+
+
+class Owner(BaseModel):
+    pet: Tabby | Dog | Fish
+    pay: Card | Bank | None = None
+
+
+def test_a_default_is_that_of_the_class_of_a_union(db):
+    raw = db.collection("t")
+    raw.insert({"pet": {"kind": "cat"}, "pay": {"number": "1"}}, id="a")
+    raw.insert({"pet": {"kind": "dog"}, "pay": {"iban": "2"}}, id="b")
+    raw.insert({"pet": {"kind": "fish"}}, id="c")
+    raw.insert({"pet": {"kind": "dog", "lives": 9}}, id="d")
+    owners = db.collection("t", model=Owner, indexes=[Index("by_lives", "pet.lives")])
+    lives = [getattr(owners.get(id).pet, "lives", None) for id in "abcd"]
+    assert lives == [9, 1, None, 9]
+    for where, count in [("pet.lives = 9", 2), ("pet.lives < 9", 1), ("pet.lives is null", 1)]:
+        assert owners.count(where) == owners.count(where, index="by_lives") == count, where
+    assert owners.count("pay.tries = 3") == 1
+    owners.delete_where(field("pet.lives") != 9)
+    assert [id for id in "abcd" if raw.get(id)] == ["a", "d"]
+
+    raw.insert({"pet": {"kind": "cat"}, "pay": {"number": "1", "iban": "2"}}, id="e")
+    with pytest.raises(InvalidError, match="document e lacks"):
+        owners.count("pay.tries = 3")

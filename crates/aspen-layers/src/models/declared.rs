@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aspen_core::Key;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::document_layout::header_key;
 use crate::FieldKind;
@@ -49,4 +49,32 @@ pub(crate) enum Missing {
     Id,
     /// A default that cannot be known, such as the current time.
     Unknown,
+    /// It depends on which class of a union reads the object.
+    Classes(Vec<UnionClass>),
+}
+
+/// What an object needs to be of one class of a union, and that class's value for a missing field.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct UnionClass {
+    required: Vec<String>,
+    /// The possible values of its tags, and of its other enums.
+    choices: BTreeMap<String, Vec<Value>>,
+    missing: Missing,
+}
+
+impl Missing {
+    /// Picks the value of the classes that may read an object. It is unknown if they disagree.
+    pub(crate) fn in_object(&self, fields: &Map<String, Value>) -> &Self {
+        let Self::Classes(classes) = self else { return self };
+        let is_choice = |(name, choices): (&String, &Vec<Value>)| {
+            fields.get(name).is_none_or(|value| value.is_null() || choices.contains(value))
+        };
+        let may_read = |class: &&UnionClass| {
+            class.required.iter().all(|name| fields.contains_key(name))
+                && class.choices.iter().all(is_choice)
+        };
+        let mut values = classes.iter().filter(may_read).map(|class| &class.missing);
+        let first = values.next().unwrap_or(&Self::Null);
+        if values.all(|other| other == first) { first } else { &Self::Unknown }
+    }
 }

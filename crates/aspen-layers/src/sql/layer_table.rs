@@ -250,7 +250,7 @@ impl LayerTable {
                 row[shown] = value;
             }
         }
-        self.fill_in(&mut row, &fields);
+        self.fill_in(&mut row, &json, &fields);
         self.note_missing_id(&fields);
         Ok(row)
     }
@@ -260,15 +260,22 @@ impl LayerTable {
     }
 
     /// Gives the fields that a row lacks the values that a model would read.
-    fn fill_in(&self, row: &mut [SqlValue], fields: &[JsonField<'_>]) {
+    fn fill_in(&self, row: &mut [SqlValue], json: &str, fields: &[JsonField<'_>]) {
         let find = |name: &String| fields.binary_search_by(|it| (*it.name).cmp(name)).ok();
         let lacked = self.fallbacks.iter().filter(|(_, name, _)| find(name).is_none());
-        for (column, name, fallback) in lacked {
-            if let Some(at) = fallback.aliases.iter().find_map(find) {
+        let mut object = None;
+        for (column, name, Fallback { aliases, missing }) in lacked {
+            let missing = match missing {
+                Missing::Classes(_) => missing.in_object(
+                    object.get_or_insert_with(|| serde_json::from_str(json).unwrap_or_default()),
+                ),
+                fixed => fixed,
+            };
+            if let Some(at) = aliases.iter().find_map(find) {
                 row[*column] = self.value(*column, fields[at].json);
-            } else if let Missing::Value(default) = &fallback.missing {
+            } else if let Missing::Value(default) = missing {
                 row[*column] = self.value(*column, &default.to_string());
-            } else if fallback.missing == Missing::Unknown {
+            } else if *missing == Missing::Unknown {
                 self.clashes.note_unknown_default(*column, name);
             }
         }

@@ -67,6 +67,7 @@ class _Field(NamedTuple):
     owner: Any = None
     dump: Dump = _json.typed
     has_serializer: bool = False
+    is_required: bool = False
 
 
 class Description:
@@ -118,6 +119,7 @@ class Description:
         self, shape: dict[str, Any], kinds: list[Any], outer: _Field, depth: int
     ) -> None:
         named: dict[str, list[_Field]] = {}
+        classes: list[list[_Field]] = []
         rest = []
         for kind in kinds:
             arguments = [it for it in typing.get_args(kind) if it is not ...]
@@ -125,21 +127,47 @@ class Description:
             if _has_fields(kind):
                 fields, is_open = _fields(kind, outer.owner)
                 rest += [_Field(Any, {})] if is_open else []
+                classes.append(fields)
                 for field in fields:
                     named.setdefault(field.member["name"], []).append(field)
             elif _is_a(kind, abc.Mapping):
+                classes.append([])
                 rest.append(_Field((arguments[1:] or [Any])[0], {}, outer.owner))
             elif shape["type"] == "list":
                 item = _Field(Any, {}, outer.owner, lambda it: outer.dump([it])[0])
                 rest += [item._replace(annotation=it) for it in arguments or [Any]]
-        for fields in named.values():
+        for name, fields in named.items():
             member: dict[str, Any] = dict(fields[0].member, shape=self._add(fields))
-            # Which class of a union reads a document is unknown, and so is the default.
-            if len(fields) < len(kinds) or any(it.member != fields[0].member for it in fields):
-                member["fallback"] = member["fallback"] | {"missing": "null"}
+            if len(classes) > 1:
+                member["fallback"] = _union_fallback(name, fields, classes)
             shape["members"].append(member)
         if rest and shape["type"] != "any":
             shape["rest"] = self._add(rest, depth + 1)
+
+
+def _union_fallback(name: str, fields: list[_Field], classes: list[list[_Field]]) -> dict[str, Any]:
+    """Return how a union reads a missing field, which `fields` describes for some classes."""
+
+    def describe(own: list[_Field]) -> dict[str, Any]:
+        # A field with an alias may be stored under either name.
+        plain = {it.member["name"]: it for it in own if not it.member["fallback"].get("aliases")}
+        kinds = {key: [*_alternatives(it.annotation, [])] for key, it in plain.items()}
+        missing = (it.member["fallback"]["missing"] for it in own if it.member["name"] == name)
+        return {
+            "required": [key for key, it in plain.items() if it.is_required],
+            "choices": {
+                key: [choice for kind in its for choice in _choices(kind)]
+                for key, its in kinds.items()
+                if all(map(_choices, its))
+            },
+            "missing": next(missing, "null"),
+        }
+
+    described = [describe(own) for own in classes]
+    first = described[0]["missing"]
+    aliases = [alias for it in fields for alias in it.member["fallback"].get("aliases", [])]
+    is_fixed = all(it["missing"] == first for it in described)
+    return {"aliases": aliases, "missing": first if is_fixed else {"classes": described}}
 
 
 def _origin(kind: Any) -> Any:
@@ -244,16 +272,26 @@ def _fields(kind: Any, owner: Any) -> tuple[list[_Field], bool]:
         name: [None if it is dataclasses.MISSING else it for it in (f.default, f.default_factory)]
         for name, f in own.items()
     }
+    required = {
+        name for name, it in own.items() if it.default is it.default_factory is dataclasses.MISSING
+    } | getattr(_origin(kind), "__required_keys__", frozenset())
     try:
         types = {name: hint for name, hint in hints(kind).items() if name in own or not own}
         if owner:
-            return [*_pydantic_fields(_as_pydantic(kind, owner, types, defaults))], False
+            return [
+                it._replace(is_required=it.member["attribute"] in required)
+                for it in _pydantic_fields(_as_pydantic(kind, owner, types, defaults))
+            ], False
     except Exception:
         # Pydantic resolves more annotations than `typing` does, and has errors of its own.
         return [], True
     missing = {name: _missing(it[0], it[1], _json.typed) for name, it in defaults.items()}
     return [
-        _Field(hint, {"name": name, "fallback": {"missing": missing.get(name, "null")}})
+        _Field(
+            hint,
+            {"name": name, "fallback": {"missing": missing.get(name, "null")}},
+            is_required=name in required,
+        )
         for name, hint in types.items()
     ], False
 
@@ -292,6 +330,6 @@ def _pydantic_fields(model: Any) -> Iterator[_Field]:
             missing = "unknown"
         fallback = {"aliases": [it for it in read if it != stored], "missing": missing}
         member = {"name": stored, "attribute": name, "fallback": fallback}
-        yield _Field(
-            field.rebuild_annotation(), member, model, dump, bool(serialized & {name, "*"})
-        )
+        has_serializer = bool(serialized & {name, "*"})
+        is_required = field.is_required() and missing == "null"
+        yield _Field(field.rebuild_annotation(), member, model, dump, has_serializer, is_required)

@@ -30,7 +30,9 @@ def _scalar(value: Any) -> Any:
         return value
     if isinstance(value, SupportsIndex):
         if not -(2**63) <= value.__index__() < 2**63:
-            raise InvalidError("an integer parameter must fit in 64 bits")
+            raise InvalidError(
+                "an integer parameter must fit in 64 bits with a sign; pass it as str"
+            )
         return value.__index__()
     if isinstance(value, Decimal):  # SQL shows a long one as text without an exponent or padding.
         digits = format(value, "f")

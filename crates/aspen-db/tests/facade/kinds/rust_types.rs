@@ -271,6 +271,7 @@ async fn a_misspelt_name_inside_an_enum_changes_nothing() -> Result<()> {
         #[serde(default)]
         retries: u8,
         contact: Option<Contact>,
+        outcome: Option<std::result::Result<Common, u8>>,
     }
 
     let db = Aspen::memory().await?;
@@ -284,9 +285,14 @@ async fn a_misspelt_name_inside_an_enum_changes_nothing() -> Result<()> {
     }
     assert_eq!(logs.count(field("retries").eq(0)).await?, 2);
     assert_refused(logs.count(field("retries").eq("0")).await, "it holds numbers");
-    for name in ["last.cod", "events.cod"] {
+    for name in ["last.cod", "events.cod", "outcome.Okay.price"] {
         assert_refused(logs.count(field(name).eq(1)).await, "has no field");
     }
+    assert_refused(logs.count(field("last.type").eq("rest")).await, "one of");
+    assert_eq!(
+        logs.count(field("last.type").eq("reset") & field("outcome.Err").is_null()).await?,
+        2
+    );
     let patch = aspen_db::document::Patch::merge(json!({"last": {"cod": 1}}));
     assert_refused(logs.patch("a", &patch).await, "has no field");
     for name in ["last.by.prize", "contact.mial"] {
@@ -367,9 +373,17 @@ async fn sql_keeps_the_digits_of_large_integers() -> Result<()> {
     assert_eq!(read("SELECT DISTINCT value FROM c").await?.len(), 2);
     let equal = format!("SELECT value FROM c WHERE value = '{}'", u64::MAX);
     assert_eq!(read(&equal).await?, [u64::MAX]);
-    for condition in ["WHERE value = 18446744073709551615", "WHERE value > 5", "ORDER BY value"] {
+    for condition in ["WHERE value > 5", "ORDER BY value", "ORDER BY value DESC LIMIT 1"] {
         assert_refused(read(&format!("SELECT id FROM c {condition}")).await, "CAST(");
     }
+    for term in ["value", "_doc ->> 'value'"] {
+        let query = format!("SELECT id FROM c WHERE {term} = {}", u64::MAX);
+        assert_refused(read(&query).await, "would round");
+    }
+    holders.insert(&Holder { id: 3, value: 7 }).await?;
+    assert_eq!(read(&equal).await?, [u64::MAX]);
+    assert_eq!(read("SELECT id FROM c WHERE value = 7").await?, [3]);
+    assert_eq!(read("SELECT count(*) FROM c GROUP BY value").await?, [1, 1, 1]);
     Ok(())
 }
 

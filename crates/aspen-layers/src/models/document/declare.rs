@@ -249,17 +249,22 @@ impl Declared {
 
     /// Keeps the aliases of all models. A default is unknown once two of them disagree on it.
     fn add_fallback(&mut self, name: &str, Fallback { aliases, missing }: &Fallback) {
-        let has_default = matches!(missing, Missing::Value(_));
+        let has_default = matches!(missing, Missing::Value(_) | Missing::Classes(_));
         if aliases.is_empty() && !has_default {
             return;
         }
         let known = self.fallbacks.entry(name.to_owned()).or_default();
         let new = Vec::from_iter(aliases.iter().filter(|it| !known.aliases.contains(it)).cloned());
         known.aliases.extend(new);
-        if has_default && known.missing != *missing {
-            let is_first = known.missing == Missing::Null;
-            known.missing = if is_first { missing.clone() } else { Missing::Unknown };
-        }
+        known.missing = match (&known.missing, missing) {
+            _ if !has_default => return,
+            (Missing::Value(_) | Missing::Unknown, Missing::Value(_))
+                if known.missing != *missing =>
+            {
+                Missing::Unknown
+            }
+            _ => missing.clone(),
+        };
     }
 
     fn add(&mut self, path: String, kind: FieldKind) -> Result<(), DocumentError> {

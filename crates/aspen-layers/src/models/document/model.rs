@@ -56,6 +56,9 @@ pub(super) struct Shape {
     /// The enums that its other fields belong to. Without one, any name may be such a field.
     #[serde(skip)]
     enums: Vec<TaggedEnum>,
+    /// Whether it is an enum whose members are its variants.
+    #[serde(skip)]
+    has_variants: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -129,9 +132,9 @@ impl Shape {
         self.is_open() && (!self.knows_names() || self.enums.iter().any(|it| it.has_field(name)))
     }
 
-    /// Returns whether [`Shape::may_have`] is certain although the shape is vague.
+    /// Returns whether [`Shape::may_have`] is certain although the shape is open.
     pub(super) fn knows_names(&self) -> bool {
-        !self.enums.is_empty()
+        self.has_variants || !self.enums.is_empty()
     }
 }
 
@@ -145,6 +148,7 @@ impl Model {
             rest: None,
             is_vague: false,
             enums: Vec::new(),
+            has_variants: false,
         };
         at.and_then(|at| self.shapes.get(at)).unwrap_or(&ANY)
     }

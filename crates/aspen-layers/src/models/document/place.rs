@@ -40,7 +40,7 @@ pub(super) struct KnownPlace<'a> {
     pub(super) reread: Option<Reread>,
     /// Whether that type does not even show if it has the field.
     pub(super) is_unconfirmed: bool,
-    /// Whether the model reads no text as a number or a boolean.
+    /// Whether the model is a Rust type. Python converts an operand such as `"7"` by its field.
     pub(super) is_strict: bool,
 }
 
@@ -66,7 +66,7 @@ impl<'a> Vocabulary<'a> {
             is_vague: false,
             reread: None,
             is_unconfirmed: false,
-            is_strict: self.model.is_some_and(|model| !model.coerces),
+            is_strict: self.model.is_some_and(|model| model.reread.is_some()),
         };
         for segment in &written.segments {
             if *segment != PathSegment::Each {
@@ -254,10 +254,9 @@ impl Place {
             return Ok(fields.get(name));
         };
         let by_alias = || fallback.aliases.iter().find_map(|alias| fields.get(alias));
-        match (fields.get(name).or_else(by_alias), &fallback.missing) {
-            (None | Some(Value::Null), Missing::Id) | (None, Missing::Unknown) => {
-                Err(&fallback.missing)
-            }
+        let missing = fallback.missing.in_object(fields);
+        match (fields.get(name).or_else(by_alias), missing) {
+            (None | Some(Value::Null), Missing::Id) | (None, Missing::Unknown) => Err(missing),
             (None, Missing::Value(default)) => Ok(Some(default)),
             (found, _) => Ok(found),
         }

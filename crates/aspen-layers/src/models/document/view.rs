@@ -129,16 +129,18 @@ impl DocumentView {
         let may_occur = |name: &str| self.listed.as_ref().is_none_or(|list| !list.accepts(name));
         let (own, of_index) =
             (field.place.fixed_fallbacks(&may_occur), indexed.fixed_fallbacks(&may_occur));
-        let is_computed =
-            |(_, it): &(usize, Fallback)| matches!(it.missing, Missing::Id | Missing::Unknown);
-        let has_computed = field.place.fallbacks.iter().any(is_computed);
+        let missing = || field.place.fallbacks.iter().map(|(_, it)| &it.missing);
+        let has_computed = missing().any(|it| !matches!(it, Missing::Null | Missing::Value(_)));
+        // The default inside an enum or a union depends on the document.
+        let varies =
+            field.reread.is_some() || missing().any(|it| matches!(it, Missing::Classes(_)));
         let nulls = |is_doubted: bool| {
             let tests = Vec::from_iter(is_doubted.then(|| Test::In(vec![Element::Null])));
             Some(Doubt { tests, ..Doubt::default() })
         };
         let takes_null = field.is_negated || field.tests.iter().any(|it| it.passes(&Element::Null));
         match () {
-            () if field.reread.is_some() && of_index.is_empty() => nulls(true),
+            () if varies && (of_index.is_empty() || own == of_index) => nulls(true),
             () if own == of_index => nulls(has_computed && !indexed.path.is_each()),
             () if of_index.is_empty() => {
                 nulls(has_computed || own.iter().any(|it| differs_from_null(field, it)))

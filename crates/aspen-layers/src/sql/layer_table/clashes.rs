@@ -86,7 +86,7 @@ impl LayerTable {
         });
         let of_default = unknown_default.get().map(|field| {
             format!(
-                "some documents of `{table}` lack `{field}`, and its models have had different \
+                "some documents of `{table}` lack `{field}`, and its models have different \
                  defaults for it; store the field in them with a bulk change, or write \
                  _doc ->> '{field}'"
             )

@@ -47,7 +47,7 @@ impl Model {
         };
         describer.describe(&Path::default());
         let mut roots = flattened.iter().map(|inner| inner.shape(Some(0)));
-        if roots.all(|root| !root.is_open() || root.knows_names()) {
+        if roots.all(|root| !root.is_open() || !root.enums.is_empty()) {
             let enums = flattened.iter().flat_map(|inner| &inner.shape(Some(0)).enums);
             describer.shapes[0].enums.extend(enums.cloned());
         }
@@ -197,6 +197,7 @@ impl Describer {
         self.samples[at] = plain.first().map(|name: &&str| json!(name));
         self.shapes[at].choices =
             plain.into_iter().filter(|_| with_data.is_empty()).map(Value::from).collect();
+        self.shapes[at].has_variants = true;
         self.enums.push((path.clone(), at));
         for name in with_data {
             let (shape, _) = self.describe(&path.then(at, name));
@@ -304,11 +305,7 @@ impl Describer {
             self.remove_aliases(&path, at);
         }
         for (path, at, variants) in std::mem::take(&mut self.tagged) {
-            let documents = variants.iter().map(|it| self.written_document(&path, it));
-            let (reread, pointer) = (self.reread, path.pointer());
-            let documents = documents.collect::<Option<_>>();
-            let known = documents.map(|documents| TaggedEnum { reread, documents, pointer });
-            self.shapes[at].enums.extend(known);
+            self.describe_tagged(&path, at, &variants);
         }
         // A field may be written without being read. Those of an enum stay its own.
         let sample = self.samples[0].as_ref().filter(|_| !self.shapes[0].is_vague);
@@ -326,6 +323,23 @@ impl Describer {
         }
         let (sample, reread) = (self.samples.swap_remove(0), Some(self.reread));
         Model { name: type_name.to_owned(), shapes: self.shapes, coerces: false, sample, reread }
+    }
+
+    /// Lets a tagged enum check the names of its fields, and the values of its tag.
+    fn describe_tagged(&mut self, path: &Path, at: usize, variants: &[Value]) -> Option<()> {
+        let documents = variants.iter().map(|variant| self.written_document(path, variant));
+        let (documents, pointer) = (documents.collect::<Option<Vec<_>>>()?, path.pointer());
+        let tag = variants.first()?.as_object()?.keys().next()?.clone();
+        let tags = documents.iter().map(|it| it.pointer(&pointer)?.get(&tag).cloned());
+        let mut choices: Vec<Value> = tags.collect::<Option<_>>()?;
+        // serde lists the aliases of a variant next to each other.
+        choices.dedup();
+        let shape = self.add(ValueType::Text, None);
+        self.shapes[shape].is_vague = choices.len() < variants.len();
+        self.shapes[shape].choices = choices;
+        self.shapes[at].members.push(Member { name: tag, shape, ..Member::default() });
+        self.shapes[at].enums.push(TaggedEnum { reread: self.reread, documents, pointer });
+        Some(())
     }
 
     /// Leaves only the variants that an enum writes among its choices.
