@@ -8,8 +8,9 @@ use crate::reader::{Content, FoundRecord, Row};
 const LABELS: &str =
     "total totals subtotal sum totale totaal eindtotaal summe gesamt gesamtergebnis";
 
-/// Any other word before a label may make it a name, such as `Colgate Total`.
-const QUALIFIERS: &str = "grand gross net overall sub";
+/// Any other word may make a label a name, such as `Colgate Total` or `Total Recall`.
+const QUALIFIERS: &str =
+    "amount cost costs due expenses grand gross income net overall price revenue sales sub";
 
 const FLAGS: &str = "pass --total-row skip or --total-row keep";
 
@@ -35,8 +36,8 @@ fn is_listed(word: &str, list: &str) -> bool {
 
 /// Returns whether a row's label cannot be the name of something.
 fn is_plainly_labelled(row: &Row) -> bool {
-    let first = row.filled().next().and_then(|cell| cell.split([' ', ':']).next());
-    is_labelled(row) && first.is_some_and(|it| is_listed(it, LABELS) || is_listed(it, QUALIFIERS))
+    let mut words = row.filled().next().unwrap_or_default().split([' ', ':']);
+    words.all(|word| word.is_empty() || is_listed(word, LABELS) || is_listed(word, QUALIFIERS))
 }
 
 /// Returns whether a row has nothing but numbers after an empty first cell, as a total may.

@@ -61,7 +61,7 @@ pub(super) fn is_record(row: &Row, below: &[Row]) -> bool {
         && (0..row.width()).any(|column| is_like_below(column) || recurs(column))
 }
 
-fn is_common_name(cell: &str) -> bool {
+pub(super) fn is_common_name(cell: &str) -> bool {
     COMMON_NAMES.split(' ').any(|name| name.eq_ignore_ascii_case(cell.trim()))
 }
 

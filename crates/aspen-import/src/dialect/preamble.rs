@@ -1,6 +1,6 @@
 //! Finds the titles and comments above a table's header.
 
-use super::names::{is_header, is_value};
+use super::names::{is_common_name, is_header, is_value};
 use super::{DialectRequest, SAMPLED_ROWS, table};
 use crate::reader::{Content, Input, Row, TableStyle};
 use crate::text::excerpt;
@@ -33,7 +33,7 @@ pub(super) fn lines_to_skip(
     let is_comment = first.cell(0).starts_with("# ");
     // A first row that has a name for every cell stays the header.
     let fits = !rows.is_empty()
-        && !has_wide_title(&numbers, &rows)
+        && below_wide_titles(&numbers, &rows).is_none()
         && rows.iter().chain([&row]).all(|row| row.filled_width() <= first.width());
     let lines = line - 1;
     let names = excerpt(row.filled().collect::<Vec<_>>().join(", ").as_bytes(), 60);
@@ -86,8 +86,8 @@ fn later_header(request: &DialectRequest<'_>, input: &Input) -> Option<LaterHead
 /// Returns the index of the first row that is not a title, and whether that is certain.
 fn below_titles(lines: &[u64], rows: &[Row]) -> Option<(usize, bool)> {
     let first = rows.first()?;
-    if has_wide_title(lines, rows) {
-        return Some((1, true));
+    if let Some(found) = below_wide_titles(lines, rows) {
+        return Some(found);
     }
     let mut counts: Vec<usize> = rows.iter().map(|row| row.filled().count()).collect();
     counts.sort_unstable();
@@ -113,18 +113,20 @@ fn below_titles(lines: &[u64], rows: &[Row]) -> Option<(usize, bool)> {
     Some((dense, (has_names(dense) || is_set_apart) && is_complete && !is_prose))
 }
 
-/// Returns whether a row such as `Sales, March 2026` and an empty line stand above a header. The
-/// title may have as many cells as the table.
-fn has_wide_title(lines: &[u64], rows: &[Row]) -> bool {
-    let ([first_line, second_line, ..], [first, second, below @ ..]) = (lines, rows) else {
-        return false;
-    };
+/// Like [`below_titles`], for titles such as `Sales, March 2026` that have as many cells as the
+/// table. Only a single one above an empty line is certain.
+fn below_wide_titles(lines: &[u64], rows: &[Row]) -> Option<(usize, bool)> {
+    let gap = lines.windows(2).position(|pair| pair[1] > pair[0] + 1);
+    let index = gap.unwrap_or(0) + 1;
+    let (first, header, below) = (rows.first()?, rows.get(index)?, &rows[index + 1..]);
     let is_prose = |row: &Row| row.cell(1).starts_with(' ');
-    *second_line > first_line + 1
-        && (first.filled().any(is_value) || is_prose(first) && !is_prose(second))
-        && second.filled().count() == second.width()
-        && below.iter().all(|row| row.filled_width() <= second.width())
-        && is_header(second, below)
+    let is_title =
+        is_prose(first) && !is_prose(header) || gap.is_some() && first.filled().any(is_value);
+    (is_title
+        && header.filled().count() == header.width()
+        && below.iter().all(|row| row.filled_width() <= header.width())
+        && (is_header(header, below) || header.filled().all(is_common_name)))
+    .then_some((index, gap == Some(0)))
 }
 
 /// Returns the lines and cells of the rows before the first invalid one, which may be the header.

@@ -50,6 +50,8 @@ async fn unambiguous_files_need_no_flag() {
         ("height\n1.1\n1.20\n", json!([{"height": 1.1}, {"height": 1.2}])),
         ("crate\n3.9\n3.10\n", json!([{"crate": "3.9"}, {"crate": "3.10"}])),
         ("conversion_rate\n12.50\n", json!([{"conversion_rate": 12.5}])),
+        ("price_per_sku\n12.50\n", json!([{"price_per_sku": 12.5}])),
+        ("Date,2026-03-01\n\nname,city\nAda,Rome\n", json!([{"name": "Ada", "city": "Rome"}])),
         ("code_coverage\n12.50\n", json!([{"code_coverage": 12.5}])),
         ("OSVersion\n12.50\n", json!([{"OSVersion": "12.50"}])),
         ("version no\n12.50\n", json!([{"version no": "12.50"}])),
@@ -102,6 +104,13 @@ async fn a_refusal_names_the_flag_that_loads_the_file() {
             "--total-row keep",
             json!([{"a": "x", "n": 1}, {"a": "Paste Total", "n": 1}]),
         ),
+        (
+            b"a,n\nx,1\nTotal Recall,1\n",
+            "--total-row keep",
+            json!([{"a": "x", "n": 1}, {"a": "Total Recall", "n": 1}]),
+        ),
+        (b"Account,123\nPeriod,May\n\na,n\nx,1\n", "--skip-lines 3", json!([{"a": "x", "n": 1}])),
+        (b"Sales, May\na,n\nx,1\n", "--skip-lines 1", json!([{"a": "x", "n": 1}])),
         (b"lib\n3.10\n2.7\n", "--type lib=text", json!([{"lib": "3.10"}, {"lib": "2.7"}])),
         (
             b"Ann,Rome\nBob,Rome\nCy,Rome\n",

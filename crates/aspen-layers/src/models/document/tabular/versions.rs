@@ -16,11 +16,11 @@ const PRODUCTS: &str =
     "api firmware go kernel kubernetes node os perl php py python ruby rust sdk tag ver";
 
 /// A column whose name has one of these words holds quantities.
-const QUANTITIES: &str = "amount area average avg balance cm cost depth discount distance duration \
-    eur fee gb gpa height hours kg km kwh latency length load margin mass mb mean minutes mm ms \
-    pct percent ph precio preis pressure price prix quantity qty rate rating ratio revenue salary \
-    sales score seconds size speed tax temp temperature time total usd value voltage volume weight \
-    width";
+const QUANTITIES: &str = "amount area average avg balance cm cost depth discount distance dose \
+    duration eur fee gb gpa height hours kg km kwh latency length load margin mass mb mean \
+    minutes mm ms pct percent ph precio preis pressure price prix qty quantity rate rating ratio \
+    reading revenue salary sales score seconds size speed tax temp temperature time total usd \
+    value voltage volume weight width";
 
 #[derive(Debug, Default)]
 pub(super) struct VersionEvidence {
@@ -51,7 +51,9 @@ impl VersionEvidence {
     }
 
     pub(super) fn shows_versions(&self, name: &str) -> bool {
-        let last_word = words(name).into_iter().rfind(|word| !is_listed(word, FILLERS));
+        // `price_per_sku` is a price.
+        let subject = words(name).into_iter().take_while(|word| !is_listed(word, "by per"));
+        let last_word = subject.filter(|word| !is_listed(word, FILLERS)).last();
         let is_named = last_word.is_some_and(|word| is_listed(&word, VERSIONS))
             || !self.has_decimal && is_listed(name.trim(), PRODUCTS);
         let has_pair = self.with_final_zero & self.with_one_digit != 0;
