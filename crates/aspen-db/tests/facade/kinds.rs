@@ -1,5 +1,6 @@
 //! Queries agree with the values that a Rust type reads.
 
+mod enums;
 mod generated;
 mod rust_types;
 

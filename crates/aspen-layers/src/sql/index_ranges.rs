@@ -111,8 +111,8 @@ impl PackedValues {
                 && strings.end[..] > [STRING_CODE, first][..]
         };
         // All arrays have one entry value, and so do all objects.
-        for opening in [b'[', b'{'].into_iter().filter(|it| may_begin(*it, *it)) {
-            self.points.push(pack(Element::from(&[opening][..]))?);
+        for opening in b"[{".iter().filter(|it| may_begin(**it, **it)) {
+            self.points.push(pack(Element::from(&[*opening][..]))?);
         }
         let has_large_integers = match range {
             (Included(SqlValue::Text(text)), high) if *high == range.0 => is_large_integer(text),

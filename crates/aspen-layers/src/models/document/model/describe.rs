@@ -3,6 +3,8 @@
 //! This sees every serde attribute, also in nested types that derive nothing of Aspen's. Defaults
 //! come from reading a sample document without the field, and writing it again.
 
+mod enums;
+
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,7 +15,7 @@ use serde_json::{Map, Value, json};
 
 use super::kinds_of_types::{kind_of, samples};
 use super::probe::{Probe, Request, Seen};
-use super::tagged::{self, TaggedEnum, escaped};
+use super::tagged::escaped;
 use super::{Member, Model, Reread, Shape, ValueType};
 use crate::FieldKind;
 use crate::models::declared::Missing;
@@ -95,7 +97,7 @@ struct Describer {
     /// whether they are optional.
     defaulted: Vec<(Path, usize, usize, bool)>,
     enums: Vec<(Path, usize)>,
-    /// The internally tagged enums, with a sample of each variant.
+    /// The enums with a tag, and samples of each variant.
     tagged: Vec<(Path, usize, Vec<Value>)>,
 }
 
@@ -160,19 +162,10 @@ impl Describer {
         self.shapes[at].is_vague = holds == ValueType::Any && !is_json;
         if holds == ValueType::LIST || holds == ValueType::Object {
             self.describe_rest(path, at, request);
-        } else if holds == ValueType::Any
-            && let Some(variants) = self.sample_variants(path, at)
-        {
-            self.tagged.push((path.clone(), at, variants));
+        } else if holds == ValueType::Any {
+            self.sample_variants(path, at);
         }
         (at, is_optional)
-    }
-
-    /// Gives a tagged enum its sample. Returns those of its variants, if all of them have one.
-    fn sample_variants(&mut self, path: &Path, at: usize) -> Option<Vec<Value>> {
-        let variants = tagged::variants(&|value| self.refusal(path, value), &self.candidates);
-        self.samples[at] = Some(variants.iter().flatten().next()?.clone());
-        variants.into_iter().collect()
     }
 
     fn describe_rest(&mut self, path: &Path, at: usize, request: Request) {
@@ -187,27 +180,6 @@ impl Describer {
         if let Request::Tuple(len) = request {
             let uniform = self.candidates.iter().map(|item| json!(vec![item; len]));
             self.samples[at] = { uniform }.find(|tuple| self.refusal(path, tuple).is_none());
-        }
-    }
-
-    fn describe_enum(&mut self, path: &Path, at: usize, variants: &[&str]) {
-        let (plain, with_data): (Vec<_>, Vec<_>) =
-            variants.iter().partition(|name| self.refusal(path, &json!(name)).is_none());
-        self.shapes[at].holds = if with_data.is_empty() { ValueType::Text } else { ValueType::Any };
-        self.samples[at] = plain.first().map(|name: &&str| json!(name));
-        self.shapes[at].choices =
-            plain.into_iter().filter(|_| with_data.is_empty()).map(Value::from).collect();
-        self.shapes[at].has_variants = true;
-        self.enums.push((path.clone(), at));
-        for name in with_data {
-            let (shape, _) = self.describe(&path.then(at, name));
-            let sample = self.samples[shape].as_ref().map(|inner| json!({ name: inner }));
-            self.samples[at] = self.samples[at].take().or(sample);
-            self.shapes[at].members.push(Member {
-                name: name.to_owned(),
-                shape,
-                ..Member::default()
-            });
         }
     }
 
@@ -303,6 +275,7 @@ impl Describer {
         }
         for (path, at) in std::mem::take(&mut self.enums) {
             self.remove_aliases(&path, at);
+            self.join_aliases(&path, at);
         }
         for (path, at, variants) in std::mem::take(&mut self.tagged) {
             self.describe_tagged(&path, at, &variants);
@@ -323,35 +296,6 @@ impl Describer {
         }
         let (sample, reread) = (self.samples.swap_remove(0), Some(self.reread));
         Model { name: type_name.to_owned(), shapes: self.shapes, coerces: false, sample, reread }
-    }
-
-    /// Lets a tagged enum check the names of its fields, and the values of its tag.
-    fn describe_tagged(&mut self, path: &Path, at: usize, variants: &[Value]) -> Option<()> {
-        let documents = variants.iter().map(|variant| self.written_document(path, variant));
-        let (documents, pointer) = (documents.collect::<Option<Vec<_>>>()?, path.pointer());
-        let tag = variants.first()?.as_object()?.keys().next()?.clone();
-        let tags = documents.iter().map(|it| it.pointer(&pointer)?.get(&tag).cloned());
-        let mut choices: Vec<Value> = tags.collect::<Option<_>>()?;
-        // serde lists the aliases of a variant next to each other.
-        choices.dedup();
-        let shape = self.add(ValueType::Text, None);
-        self.shapes[shape].is_vague = choices.len() < variants.len();
-        self.shapes[shape].choices = choices;
-        self.shapes[at].members.push(Member { name: tag, shape, ..Member::default() });
-        self.shapes[at].enums.push(TaggedEnum { reread: self.reread, documents, pointer });
-        Some(())
-    }
-
-    /// Leaves only the variants that an enum writes among its choices.
-    fn remove_aliases(&mut self, path: &Path, at: usize) {
-        let all = self.shapes[at].choices.clone();
-        let is_own = |name: &&Value| {
-            self.written(path, name).is_none_or(|it| it == **name || !all.contains(&it))
-        };
-        let own: Vec<Value> = all.iter().filter(is_own).cloned().collect();
-        let takes_others = !all.is_empty() && self.refusal(path, &json!("\0")).is_none();
-        self.shapes[at].is_vague = own.len() < all.len() || takes_others;
-        self.shapes[at].choices = own;
     }
 
     fn default_of(

@@ -18,12 +18,36 @@ const NO_NAME: &str = "\0";
 /// Returns the error with which a type refuses a value.
 type Refusal<'a> = &'a dyn Fn(&Value) -> Option<String>;
 
-/// Returns a sample of each variant that has one. A type without a tag has no variants.
+/// Returns samples of each variant, with `None` for one that has none. A type without a tag has no
+/// variants.
 pub(super) fn variants(refusal: Refusal<'_>, candidates: &[Value]) -> Vec<Option<Value>> {
     let error = refusal(&json!({})).unwrap_or_default();
     let Some(tag) = missing_field(&error) else { return Vec::new() };
-    let names = listed_variants(refusal(&json!({ tag: NO_NAME })));
-    names.into_iter().map(|name| completed(json!({ tag: name }), refusal, candidates)).collect()
+    let Some(error) = refusal(&json!({ tag: NO_NAME })) else {
+        // `#[serde(other)]` hides all other variants.
+        return vec![Some(json!({ tag: NO_NAME })), None];
+    };
+    let mut samples = Vec::new();
+    for name in listed_variants(Some(error)) {
+        let sample = completed(json!({ tag: name }), refusal, candidates);
+        let inner = sample.iter().flat_map(|sample| inner_variants(sample, refusal));
+        samples.extend(inner.map(|other| completed(other, refusal, candidates)));
+        samples.push(sample);
+    }
+    samples
+}
+
+/// Returns a sample with each value of its enum fields, which may be the tags of flattened enums.
+fn inner_variants(sample: &Value, refusal: Refusal<'_>) -> Vec<Value> {
+    let names = sample.as_object().into_iter().flat_map(|fields| fields.keys().skip(1));
+    let of_field = |name: &String| {
+        let with = |value: &Value| with_field(sample, "", name, value);
+        let listed = listed_variants(with(&NO_NAME.into()).and_then(|it| refusal(&it)));
+        Vec::from_iter(listed.iter().filter_map(with))
+    };
+    let is_possible =
+        |it: &Value| refusal(it).is_none_or(|error| !error.starts_with("invalid type"));
+    names.flat_map(of_field).filter(is_possible).collect()
 }
 
 fn missing_field(error: &str) -> Option<&str> {

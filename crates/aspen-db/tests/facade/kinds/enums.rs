@@ -1,0 +1,257 @@
+//! Enums, whose fields and variants serde partly hides.
+
+use super::*;
+
+#[derive(Serialize, Deserialize)]
+struct Common {
+    price: Decimal,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "by")]
+enum Payment {
+    Card { amount: Decimal },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Priority {
+    Low,
+    #[serde(alias = "Urgent")]
+    High,
+}
+
+#[derive(Debug, Serialize, Deserialize, DocumentType)]
+struct Sale {
+    #[document(id)]
+    id: u8,
+    payment: Payment,
+}
+
+#[derive(Debug, Serialize, Deserialize, DocumentType)]
+struct Ticket {
+    #[document(index)]
+    priority: Priority,
+}
+
+#[tokio::test]
+async fn what_a_type_does_not_show_is_declared_or_refused() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let sales = db.collection::<Sale>("sales").await?;
+    for (id, cents) in [(1, 950), (2, 10_000)] {
+        let payment = Payment::Card { amount: Decimal::new(cents, 2) };
+        sales.insert(&Sale { id, payment }).await?;
+    }
+    let (large, high) = (field("payment.amount").gt(10), field("priority").eq("High"));
+    assert_eq!(sales.count(field("payment.by").eq("Card")).await?, 2);
+    assert_refused(sales.count(large.clone()).await, "declare the field's kind");
+    sales.set_kinds(&[("payment.amount", Some(aspen_db::document::FieldKind::Decimal))]).await?;
+    assert_eq!(sales.count(large).await?, 1);
+
+    let tickets = db.collection::<Ticket>("tickets").await?;
+    tickets.insert(&Ticket { priority: Priority::Low }).await?;
+    assert_eq!(tickets.count(high.clone()).await?, 0);
+    put(tickets.raw(), "older", json!({"priority": "Urgent"})).await?;
+    assert_refused(tickets.count(high).await, "another variant");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_filter_sees_the_defaults_and_aliases_inside_a_tagged_enum() -> Result<()> {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "by")]
+    enum Paid {
+        Card {
+            #[serde(default, alias = "bonus")]
+            tip: u32,
+        },
+        Cash,
+    }
+
+    #[derive(Serialize, Deserialize, DocumentType)]
+    struct Bill {
+        paid: Paid,
+    }
+
+    let db = Aspen::memory().await?;
+    let bills = db.collection::<Bill>("bills").await?;
+    for (id, paid) in [
+        ("a", json!({"by": "Card"})),
+        ("b", json!({"by": "Card", "bonus": 2})),
+        ("c", json!({"by": "Card", "tip": 0})),
+        ("d", json!({"by": "Cash"})),
+    ] {
+        put(bills.raw(), id, json!({"paid": paid})).await?;
+    }
+    bills.raw().create_index(DocumentIndex::new("by_tip").field("paid.tip"), drop).await?;
+    for (condition, expected) in [("= 0", 2), ("!= 0", 2), ("> 1", 1), ("is null", 1)] {
+        let filter = filter(&format!("paid.tip {condition}"))?;
+        assert_eq!(bills.count(filter.clone()).await?, expected, "{condition}");
+        assert_eq!(bills.using_index("by_tip").count(filter).await?, expected, "{condition}");
+    }
+    bills.bulk(filter("paid.tip != 0")?).delete().await?;
+    assert_eq!(ids(bills.raw(), Predicate::Everything).await?, "ac");
+    Ok(())
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "lowercase")]
+enum Event {
+    Started {
+        at: Timestamp,
+        priority: Priority,
+        by: Common,
+    },
+    Stopped {
+        #[serde(default)]
+        code: u8,
+        #[serde(skip_serializing_if = "Option::is_none", alias = "why")]
+        reason: Option<Json>,
+    },
+    Reset,
+}
+
+#[tokio::test]
+async fn a_misspelt_name_inside_an_enum_changes_nothing() -> Result<()> {
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Contact {
+        Mail { mail: String },
+        Phone { phone: String },
+    }
+
+    #[derive(Serialize, Deserialize, DocumentType)]
+    struct Log {
+        events: Vec<Event>,
+        last: Event,
+        #[serde(default)]
+        retries: u8,
+        contact: Option<Contact>,
+        outcome: Option<std::result::Result<Common, u8>>,
+    }
+
+    let db = Aspen::memory().await?;
+    let logs = db.collection::<Log>("logs").await?;
+    for (id, contact) in [("a", json!({"mail": "m"})), ("b", json!({"phone": "p"}))] {
+        put(logs.raw(), id, json!({"events": [], "last": {"type": "reset"}, "contact": contact}))
+            .await?;
+    }
+    for name in ["last.at", "last.by", "last.code", "last.reason", "events[*].code"] {
+        assert_eq!(logs.count(field(name).is_null()).await?, 2, "{name}");
+    }
+    assert_eq!(logs.count(field("retries").eq(0)).await?, 2);
+    assert_refused(logs.count(field("retries").eq("0")).await, "it holds numbers");
+    for name in ["last.cod", "events.cod", "outcome.Okay.price"] {
+        assert_refused(logs.count(field(name).eq(1)).await, "has no field");
+    }
+    assert_refused(logs.count(field("last.type").eq("rest")).await, "one of");
+    assert_eq!(
+        logs.count(field("last.type").eq("reset") & field("outcome.Err").is_null()).await?,
+        2
+    );
+    let patch = aspen_db::document::Patch::merge(json!({"last": {"cod": 1}}));
+    assert_refused(logs.patch("a", &patch).await, "has no field");
+    for name in ["last.by.prize", "contact.mial"] {
+        assert_refused(logs.bulk(!field(name).eq("m")).delete().await, "no document has a field");
+    }
+    logs.bulk(!field("contact.mail").eq("m")).delete().await?;
+    assert_eq!(ids(logs.raw(), Predicate::Everything).await?, "a");
+    Ok(())
+}
+
+#[tokio::test]
+async fn flattened_and_adjacently_tagged_enums_show_their_defaults() -> Result<()> {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "t", content = "c")]
+    enum Size {
+        Exact {
+            width: u8,
+            #[serde(default)]
+            margin: u8,
+        },
+        Any,
+    }
+
+    #[derive(Serialize, Deserialize, DocumentType)]
+    struct Entry {
+        #[serde(flatten)]
+        event: Event,
+        size: Size,
+        #[serde(default)]
+        retries: u8,
+    }
+
+    let db = Aspen::memory().await?;
+    let entries = db.collection::<Entry>("entries").await?;
+    let exact = json!({"t": "Exact", "c": {"width": 1}});
+    put(entries.raw(), "a", json!({"type": "stopped", "size": exact})).await?;
+    put(entries.raw(), "b", json!({"type": "reset", "size": {"t": "Any"}})).await?;
+    for (name, expected) in [("code", 1), ("size.c.margin", 1), ("retries", 2)] {
+        assert_eq!(entries.count(field(name).eq(0)).await?, expected, "{name}");
+    }
+    assert_refused(entries.count(!field("cod").eq(0)).await, "has no field");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_variants_of_every_form_of_enum_are_checked() -> Result<()> {
+    #[derive(Serialize, Deserialize)]
+    enum Work {
+        Idle,
+        #[serde(alias = "Working")]
+        Busy {
+            jobs: u8,
+        },
+    }
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "t", content = "c")]
+    enum Note {
+        Count(u8),
+        #[serde(alias = "Words")]
+        Text(String),
+    }
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "is")]
+    enum Origin {
+        Known,
+        #[serde(other)]
+        Unknown,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "level")]
+    enum Wrapped {
+        Info(Event),
+    }
+
+    #[derive(Serialize, Deserialize, DocumentType)]
+    struct Worker {
+        work: Work,
+        note: Note,
+        origin: Origin,
+        log: Wrapped,
+    }
+
+    let db = Aspen::memory().await?;
+    let workers = db.collection::<Worker>("workers").await?;
+    let stored = json!({
+        "work": {"Working": {"jobs": 3}},
+        "note": {"t": "Words", "c": "a"},
+        "origin": {"is": "Known"},
+        "log": {"level": "Info", "type": "stopped"},
+    });
+    put(workers.raw(), "a", stored).await?;
+    for condition in ["work.Busy.jobs = 3", r#"work != "Idle""#, "log.code = 0", "log.at is null"] {
+        assert_eq!(workers.count(filter(condition)?).await?, 1, "{condition}");
+    }
+    for (condition, cause) in [
+        (r#"work != "Idel""#, "one of"),
+        (r#"log.level != "info""#, "one of"),
+        (r#"note.t = "Text""#, "another variant"),
+        ("log.cod = 0", "has no field"),
+    ] {
+        assert_refused(workers.count(filter(condition)?).await, cause);
+    }
+    Ok(())
+}
