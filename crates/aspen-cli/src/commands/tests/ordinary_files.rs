@@ -266,7 +266,7 @@ async fn a_total_below_a_series_is_no_point() {
     let shell = Shell::new();
     for (name, content, stored) in [
         ("m", "date,sales\n2026-01-01,10\n2026-01-02,20\nTotal,30\n", "stored 2 points\n"),
-        ("n", "metric,time,value\ntotal,2026-01-01,10\n", "stored 1 point\n"),
+        ("n", "metric,time,value\ntotal,2026-01-01,1\nsum,2026-01-01,2\n", "stored 2 points\n"),
     ] {
         shell.write("a", content.as_bytes());
         shell.ok(&format!("ts create {name}")).await;
