@@ -297,8 +297,16 @@ test("a key's versions, line ends, lost replies and size errors, in four tabs", 
   await press("Save");
   await see(/^Value: /);
   await control("Value").fill("saved");
-  const loseReply = (route) => route.fetch().then(() => route.abort());
-  await page.route(/\/txn\?$/, loseReply, { times: 1 });
+  // Playwright cannot forward a request's body in Firefox, so the page loses the reply itself.
+  await page.evaluate(() => {
+    const send = window.fetch;
+    window.fetch = async (url, options) => {
+      const reply = await send(url, options);
+      if (!reply.url.includes("/txn")) return reply;
+      window.fetch = send;
+      throw new TypeError("the reply was lost");
+    };
+  });
   await press("Save");
   await see("The write may have happened");
   await press("Save");
