@@ -375,6 +375,16 @@ class Owner(BaseModel):
     pay: Card | Bank | None = None
 
 
+def test_a_unique_index_sees_the_default_of_a_class(db):
+    pets = {"a": {"kind": "cat"}, "b": {"kind": "fish"}, "c": {"kind": "fish"}}
+    for id, pet in pets.items():
+        db.collection("t").insert({"pet": pet}, id=id)
+    owners = db.collection("t", model=Owner, indexes=[Index("once", "pet.lives", unique=True)])
+    with pytest.raises(DuplicateError):
+        owners.insert(Owner(pet=Dog(kind="dog", lives=9)))
+    assert owners.count("pet.lives = 9", index="once") == 1
+
+
 def test_a_default_is_that_of_the_class_of_a_union(db):
     raw = db.collection("t")
     raw.insert({"pet": {"kind": "cat"}, "pay": {"number": "1"}}, id="a")

@@ -3,6 +3,7 @@
 mod enums;
 mod generated;
 mod rust_types;
+mod validated;
 
 use aspen_db::document::{
     DocumentId, DocumentIndex, DocumentType, FieldKind, Json, Patch, Predicate, Query, field,

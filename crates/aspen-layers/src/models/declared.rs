@@ -19,6 +19,8 @@ pub(crate) struct Declared {
     pub(crate) kinds: BTreeMap<String, FieldKind>,
     /// How SQL fills in top-level fields, by their names.
     pub(crate) fallbacks: BTreeMap<String, Fallback>,
+    /// How SQL shows the enums in top-level fields, by the names of those fields.
+    pub(crate) variant_aliases: BTreeMap<String, VariantAliases>,
     /// The indexes of 0.1 that hold a document with an array on a path without `[*]`.
     pub(crate) spoiled: Vec<String>,
 }
@@ -28,6 +30,9 @@ impl Declared {
         header_key(subspace, "kinds")
     }
 }
+
+/// The name that an enum writes for each of the other names that it reads.
+pub(crate) type VariantAliases = BTreeMap<String, Value>;
 
 /// How a model reads an object that lacks one of its fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -49,17 +54,17 @@ pub(crate) enum Missing {
     Id,
     /// A default that cannot be known, such as the current time.
     Unknown,
-    /// It depends on which class of a union reads the object.
+    /// It depends on which class of a union, or which variant of an enum, reads the object.
     Classes(Vec<UnionClass>),
 }
 
 /// What an object needs to be of one class of a union, and that class's value for a missing field.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct UnionClass {
-    required: Vec<String>,
+    pub(crate) required: Vec<String>,
     /// The possible values of its tags, and of its other enums.
-    choices: BTreeMap<String, Vec<Value>>,
-    missing: Missing,
+    pub(crate) choices: BTreeMap<String, Vec<Value>>,
+    pub(crate) missing: Missing,
 }
 
 impl Missing {

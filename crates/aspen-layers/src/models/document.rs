@@ -72,6 +72,7 @@ mod saved;
 mod schema;
 mod shape;
 mod stored;
+mod stored_samples;
 pub mod tabular;
 mod typed;
 mod view;

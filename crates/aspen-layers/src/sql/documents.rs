@@ -14,7 +14,7 @@ use crate::index::{
     COLLECTION_RECORD_BYTES_MAX, Catalog, FirstPart, IndexEntry, IndexState, Keys, decode_count,
     partition_of,
 };
-use crate::models::declared::{Declared, Fallback};
+use crate::models::declared::{Declared, Fallback, VariantAliases};
 use crate::models::document_layout::{
     FORMAT, FORMAT_WITH_READINGS, LAYER, metadata_key, placement,
 };
@@ -178,9 +178,11 @@ impl StoredDocuments {
         let place = place.map_or(&Json::Null, |(_, place)| place);
         let kind = Option::<FieldKind>::deserialize(&place["kind"]).ok()?;
         let fallback = Option::<Fallback>::deserialize(&place["fallbacks"][0][1]).ok()?;
-        let Declared { kinds, fallbacks, .. } = &self.declared;
+        let aliases = Option::<VariantAliases>::deserialize(&place["variant_aliases"]).ok()?;
+        let Declared { kinds, fallbacks, variant_aliases, .. } = &self.declared;
         let agrees = kind.as_ref() == kinds.get(field)
-            && fallback.is_none_or(|it| Some(&it) == fallbacks.get(field));
+            && fallback.is_none_or(|it| Some(&it) == fallbacks.get(field))
+            && aliases.is_none_or(|it| Some(&it) == variant_aliases.get(field));
         agrees.then_some(kind)
     }
 

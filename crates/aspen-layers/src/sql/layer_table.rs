@@ -14,7 +14,7 @@ use super::documents::{CompleteIndex, StoredDocuments};
 use super::entries::key_from_sql;
 use super::json::{JsonField, fields, to_sql};
 use super::kinds::{self, Collation};
-use crate::models::declared::{Fallback, Missing};
+use crate::models::declared::{Fallback, Missing, VariantAliases};
 use crate::models::field_list::{FieldList, integer_id, is_column_name};
 use crate::table::TableKeys;
 use crate::tuple::Element;
@@ -34,6 +34,7 @@ pub struct LayerTable {
     kinds: BTreeMap<usize, FieldKind>,
     /// The columns that a row without their field fills in, with that field's name.
     fallbacks: Vec<(usize, String, Fallback)>,
+    variant_aliases: BTreeMap<usize, VariantAliases>,
     is_sampled: bool,
     /// The last is the primary index.
     indexes: Vec<CompleteIndex>,
@@ -111,8 +112,12 @@ impl LayerTable {
             .fallbacks(&list)
             .filter_map(|(name, it)| Some((column_of(&name)?, name, it)))
             .collect();
+        let mut variant_aliases = BTreeMap::new();
         let indexes = match &rows {
             RowSource::Documents(documents) => {
+                let all = documents.declared.variant_aliases.iter();
+                variant_aliases
+                    .extend(all.filter_map(|(name, it)| Some((column_of(name)?, it.clone()))));
                 let stored = documents.indexes(indexed_column, read)?;
                 stored.into_iter().chain([documents.primary_index()]).collect()
             }
@@ -126,6 +131,7 @@ impl LayerTable {
             renamed,
             kinds,
             fallbacks,
+            variant_aliases,
             is_sampled,
             indexes,
             clashes,
@@ -256,7 +262,11 @@ impl LayerTable {
     }
 
     fn value(&self, column: usize, json: &str) -> SqlValue {
-        self.kinds.get(&column).map_or_else(|| to_sql(json), |kind| kinds::value(*kind, json))
+        let value =
+            self.kinds.get(&column).map_or_else(|| to_sql(json), |kind| kinds::value(*kind, json));
+        let SqlValue::Text(text) = &value else { return value };
+        let variant = self.variant_aliases.get(&column).and_then(|all| all.get(text)?.as_str());
+        variant.map_or(value, SqlValue::from)
     }
 
     /// Gives the fields that a row lacks the values that a model would read.

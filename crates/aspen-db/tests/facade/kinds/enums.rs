@@ -51,7 +51,7 @@ async fn what_a_type_does_not_show_is_declared_or_refused() -> Result<()> {
     tickets.insert(&Ticket { priority: Priority::Low }).await?;
     assert_eq!(tickets.count(high.clone()).await?, 0);
     put(tickets.raw(), "older", json!({"priority": "Urgent"})).await?;
-    assert_refused(tickets.count(high).await, "another variant");
+    assert_eq!(tickets.count(high).await?, 1);
     Ok(())
 }
 
@@ -68,6 +68,7 @@ async fn a_filter_sees_the_defaults_and_aliases_inside_a_tagged_enum() -> Result
     }
 
     #[derive(Serialize, Deserialize, DocumentType)]
+    #[document(index(name = "once", fields("paid.tip", "@id"), unique))]
     struct Bill {
         paid: Paid,
     }
@@ -86,7 +87,12 @@ async fn a_filter_sees_the_defaults_and_aliases_inside_a_tagged_enum() -> Result
     for (condition, expected) in [("= 0", 2), ("!= 0", 2), ("> 1", 1), ("is null", 1)] {
         let filter = filter(&format!("paid.tip {condition}"))?;
         assert_eq!(bills.count(filter.clone()).await?, expected, "{condition}");
-        assert_eq!(bills.using_index("by_tip").count(filter).await?, expected, "{condition}");
+        assert_eq!(
+            bills.using_index("by_tip").count(filter.clone()).await?,
+            expected,
+            "{condition}"
+        );
+        assert_eq!(bills.using_index("once").count(filter).await?, expected, "{condition}");
     }
     bills.bulk(filter("paid.tip != 0")?).delete().await?;
     assert_eq!(ids(bills.raw(), Predicate::Everything).await?, "ac");
@@ -189,6 +195,8 @@ async fn flattened_and_adjacently_tagged_enums_show_their_defaults() -> Result<(
         assert_eq!(entries.count(field(name).eq(0)).await?, expected, "{name}");
     }
     assert_refused(entries.count(!field("cod").eq(0)).await, "has no field");
+    let codes = db.sql("SELECT code FROM entries ORDER BY _id").await?;
+    assert_eq!(codes.deserialize::<Option<u8>>()?, [Some(0), None]);
     Ok(())
 }
 
@@ -242,16 +250,95 @@ async fn the_variants_of_every_form_of_enum_are_checked() -> Result<()> {
         "log": {"level": "Info", "type": "stopped"},
     });
     put(workers.raw(), "a", stored).await?;
-    for condition in ["work.Busy.jobs = 3", r#"work != "Idle""#, "log.code = 0", "log.at is null"] {
+    for condition in [
+        "work.Busy.jobs = 3",
+        r#"work != "Idle""#,
+        "log.code = 0",
+        "log.at is null",
+        r#"note.t = "Text""#,
+    ] {
         assert_eq!(workers.count(filter(condition)?).await?, 1, "{condition}");
     }
+    workers.raw().create_index(DocumentIndex::new("by_origin").field("origin.is"), drop).await?;
+    let newer = json!({
+        "work": "Idle",
+        "note": {"t": "Count", "c": 1},
+        "origin": {"is": "Newer"},
+        "log": {"level": "Info", "type": "reset"},
+    });
+    put(workers.raw(), "b", newer).await?;
+    assert_eq!(workers.using_index("by_origin").count(field("origin.is").eq("Unknown")).await?, 1);
     for (condition, cause) in [
         (r#"work != "Idel""#, "one of"),
         (r#"log.level != "info""#, "one of"),
-        (r#"note.t = "Text""#, "another variant"),
         ("log.cod = 0", "has no field"),
     ] {
         assert_refused(workers.count(filter(condition)?).await, cause);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn indexes_and_sql_read_an_alias_as_its_variant() -> Result<()> {
+    #[derive(Serialize, Deserialize, DocumentType)]
+    #[document(index(name = "once", fields(owner, priority), unique))]
+    struct Task {
+        owner: u8,
+        #[document(index)]
+        priority: Priority,
+        last: Option<Event>,
+    }
+
+    let db = Aspen::memory().await?;
+    let stored = db.raw_collection("tasks", CollectionOptions::default()).await?;
+    let at = Timestamp::UNIX_EPOCH;
+    let last = json!({"type": "started", "at": at, "priority": "Urgent", "by": {"price": "1"}});
+    put(&stored, "a", json!({"owner": 1, "priority": "Urgent", "last": last})).await?;
+    for owner in 0..200 {
+        put(&stored, owner, json!({"owner": owner, "priority": "Low"})).await?;
+    }
+    let tasks = db.collection::<Task>("tasks").await?;
+    let same = Task { owner: 1, priority: Priority::High, last: None };
+    assert_eq!(tasks.insert(&same).await.unwrap_err().kind(), ErrorKind::Conflict);
+
+    assert_eq!(tasks.count(field("last.priority").eq("High")).await?, 1);
+    stored.create_index(DocumentIndex::new("inner").field("last.priority"), drop).await?;
+    for (index, condition) in [
+        ("by_priority", r#"priority = "High""#),
+        ("by_priority", r#"priority < "Low""#),
+        ("once", r#"owner = 1 and priority = "High""#),
+        ("inner", r#"last.priority = "High""#),
+    ] {
+        assert_eq!(tasks.using_index(index).count(filter(condition)?).await?, 1, "{condition}");
+    }
+    assert_eq!(ids(&stored, filter(r#"owner = 1 and priority = "Urgent""#)?).await?, "a");
+    for rest in [
+        "WHERE priority = 'High'",
+        "WHERE priority != 'Low'",
+        "WHERE owner = 1 AND priority = 'High'",
+        "ORDER BY priority LIMIT 1",
+    ] {
+        let found = db.sql(format!("SELECT _id || priority FROM tasks {rest}")).await?;
+        assert_eq!(found.deserialize::<String>()?, ["aHigh"], "{rest}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_unique_index_sees_the_default_of_a_variant() -> Result<()> {
+    #[derive(Serialize, Deserialize, DocumentType)]
+    #[document(index(name = "once", fields("last.code"), unique))]
+    struct Job {
+        last: Event,
+    }
+
+    let db = Aspen::memory().await?;
+    let jobs = db.collection::<Job>("jobs").await?;
+    for (id, variant) in [("a", "stopped"), ("b", "reset"), ("c", "reset")] {
+        put(jobs.raw(), id, json!({"last": {"type": variant}})).await?;
+    }
+    let same = Job { last: Event::Stopped { code: 0, reason: None } };
+    assert_eq!(jobs.insert(&same).await.unwrap_err().kind(), ErrorKind::Conflict);
+    assert_eq!(jobs.using_index("once").count(field("last.code").eq(0)).await?, 1);
     Ok(())
 }

@@ -23,6 +23,29 @@ struct Charge {
     site: Site,
     #[serde(default)]
     plugs: Vec<Site>,
+    #[serde(default)]
+    speed: Speed,
+    payment: Option<Payment>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+enum Speed {
+    #[serde(alias = "Turbo")]
+    Fast,
+    #[default]
+    #[serde(alias = "Crawl")]
+    Slow,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "by")]
+enum Payment {
+    #[serde(alias = "Visa")]
+    Card {
+        #[serde(default = "three")]
+        tip: Option<i64>,
+    },
+    Cash,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -50,8 +73,19 @@ const TIMES: [&str; 5] = [
 ];
 const PRICES: [&str; 6] = ["0", "9.50", "9.5", "10.00", "100", "-2"];
 const STATES: [&str; 3] = ["open", "paid", "closed"];
-const PATHS: [&str; 8] =
-    ["at", "price", "state", "rank", "site.zone", "site.is_fast", "plugs.zone", "plugs[*].is_fast"];
+const PATHS: [&str; 11] = [
+    "at",
+    "price",
+    "state",
+    "rank",
+    "site.zone",
+    "site.is_fast",
+    "speed",
+    "payment.by",
+    "payment.tip",
+    "plugs.zone",
+    "plugs[*].is_fast",
+];
 
 #[derive(Clone, Debug, PartialEq, PartialOrd)]
 enum Scalar {
@@ -83,6 +117,16 @@ fn values(charge: &Charge, path: &str) -> Vec<Scalar> {
         "rank" => Vec::from_iter(charge.rank.map(Scalar::Integer)),
         "site.zone" => Vec::from_iter(zone(&charge.site)),
         "site.is_fast" => vec![Scalar::Truth(charge.site.is_fast)],
+        "speed" => vec![Scalar::Text(format!("{:?}", charge.speed))],
+        "payment.by" => match charge.payment {
+            Some(Payment::Card { .. }) => vec![Scalar::Text("Card".into())],
+            Some(Payment::Cash) => vec![Scalar::Text("Cash".into())],
+            None => Vec::new(),
+        },
+        "payment.tip" => match charge.payment {
+            Some(Payment::Card { tip: Some(tip) }) => vec![Scalar::Integer(tip)],
+            _ => Vec::new(),
+        },
         "plugs.zone" => charge.plugs.iter().filter_map(zone).collect(),
         _ => charge.plugs.iter().map(|plug| Scalar::Truth(plug.is_fast)).collect(),
     }
@@ -111,9 +155,24 @@ impl Dice {
             (json!(self.pick(&STATES)), json!(self.pick(&[None, Some(1), Some(3), Some(5)])));
         let name = if is_complete { "state" } else { self.pick(&["state", "status"]) };
         let (site, plugs) = (self.site(), json!([self.site(), self.site()]));
-        for (name, value) in
-            [("price", price), (name, state), ("rank", rank), ("site", site), ("plugs", plugs)]
-        {
+        let speed = json!(
+            self.pick(&["Fast", "Slow", "Turbo", "Crawl"][..if is_complete { 2 } else { 4 }])
+        );
+        let payment = self.pick(&[
+            json!({"by": "Card", "tip": 1}),
+            json!({"by": "Card"}),
+            json!({"by": "Visa"}),
+            json!({"by": "Cash"}),
+        ]);
+        for (name, value) in [
+            ("price", price),
+            (name, state),
+            ("rank", rank),
+            ("site", site),
+            ("plugs", plugs),
+            ("speed", speed),
+            ("payment", payment),
+        ] {
             if is_complete || self.pick(&[true, true, false]) {
                 charge[name] = value;
             }
@@ -216,7 +275,7 @@ async fn compare(seed: u64) -> Result<()> {
     let indexed = upgraded(&db, "indexed", options, &stored).await?;
     for round in (0..30).rev() {
         let Case(filter, sql, matches) = dice.case(&all, 2);
-        let (path, sign) = (dice.pick(&PATHS[..6]), dice.pick(&["", "-"]));
+        let (path, sign) = (dice.pick(&PATHS[..9]), dice.pick(&["", "-"]));
         let query =
             Query::new(filter.clone()).order_by(&format!("{sign}{path}")).ascending("number");
         let mut wanted =

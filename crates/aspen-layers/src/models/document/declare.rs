@@ -8,7 +8,7 @@ use aspen_core::{ErrorKind, InvalidRequest};
 
 use super::field::{FieldPath, ID_PATH};
 use super::filter::with_paths;
-use super::model::{Model, ValueType};
+use super::model::{Model, Shape, ValueType};
 use super::place::Vocabulary;
 use super::reading::Reading;
 use super::{Collection, DocumentError, DocumentIndex};
@@ -23,6 +23,10 @@ impl Collection {
         let mut handle = self.clone();
         handle.model = Some(model);
         handle
+    }
+
+    pub(super) fn model(&self) -> Option<&Model> {
+        self.model.as_deref().map(Model::latest)
     }
 
     /// Returns the kinds of its fields by their paths, as last seen by this handle.
@@ -72,7 +76,8 @@ impl Collection {
     #[boxed]
     pub async fn declare(&self, indexes: &[DocumentIndex]) -> Result<(), DocumentError> {
         let (mut indexes, before) = (indexes.to_vec(), self.opened().declared.clone());
-        if let Some(model) = &self.model {
+        self.complete_model().await?;
+        if let Some(model) = self.model() {
             indexes = model.stored_indexes(&indexes)?;
             let all = [self.options().indexes, indexes.clone()].concat();
             unless_denied(self.change_declared(&|declared| model.teach(declared, &all)).await)?;
@@ -151,7 +156,7 @@ impl Collection {
     }
 
     pub(super) fn vocabulary<'a>(&'a self, declared: &'a Declared) -> Vocabulary<'a> {
-        Vocabulary { model: self.model.as_deref(), declared }
+        Vocabulary { model: self.model(), declared }
     }
 }
 
@@ -224,9 +229,18 @@ impl Model {
         for (path, kind) in kinds {
             declared.add(path.to_string(), kind)?;
         }
-        for member in self.top_level() {
-            declared.add_fallback(&member.name, &member.fallback);
+        let document = self.shape(Some(0));
+        for (name, fallback) in document.variant_defaults() {
+            declared.add_fallback(name, fallback);
         }
+        for member in &document.members {
+            declared.add_fallback(&member.name, &member.fallback);
+            let Shape { choices, variant_aliases, .. } = self.shape(Some(member.shape));
+            if !choices.is_empty() {
+                declared.variant_aliases.insert(member.name.clone(), variant_aliases.clone());
+            }
+        }
+        declared.variant_aliases.retain(|_, aliases| !aliases.is_empty());
         Ok(())
     }
 }
@@ -254,8 +268,7 @@ impl Declared {
             return;
         }
         let known = self.fallbacks.entry(name.to_owned()).or_default();
-        let new = Vec::from_iter(aliases.iter().filter(|it| !known.aliases.contains(it)).cloned());
-        known.aliases.extend(new);
+        known.add_aliases(aliases);
         known.missing = match (&known.missing, missing) {
             _ if !has_default => return,
             (Missing::Value(_) | Missing::Unknown, Missing::Value(_))
@@ -276,6 +289,13 @@ impl Declared {
             self.kinds.insert(path, kind);
         }
         Ok(())
+    }
+}
+
+impl Fallback {
+    pub(super) fn add_aliases(&mut self, aliases: &[String]) {
+        let new = Vec::from_iter(aliases.iter().filter(|it| !self.aliases.contains(it)).cloned());
+        self.aliases.extend(new);
     }
 }
 

@@ -6,15 +6,18 @@ mod names;
 mod probe;
 mod tagged;
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::OnceLock;
 
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::describe::RustType;
 use self::tagged::TaggedEnum;
 use super::field::{FieldPath, PathSegment};
 use crate::FieldKind;
-use crate::models::declared::Fallback;
+use crate::models::declared::{Fallback, VariantAliases};
 
 /// The most fields whose kinds one model declares.
 const MODEL_FIELDS_MAX: usize = 10_000;
@@ -34,7 +37,10 @@ pub struct Model {
     #[serde(skip)]
     sample: Option<Value>,
     #[serde(skip)]
-    pub(super) reread: Option<Reread>,
+    rust_type: Option<RustType>,
+    /// The same type, described again with the values of stored documents.
+    #[serde(skip)]
+    completed: OnceLock<Box<Self>>,
 }
 
 /// Reads a document into a Rust type, and returns it as that type writes it.
@@ -59,6 +65,21 @@ pub(super) struct Shape {
     /// Whether it is an enum whose members are its variants.
     #[serde(skip)]
     has_variants: bool,
+    #[serde(skip)]
+    pub(super) variant_aliases: VariantAliases,
+    #[serde(skip)]
+    pub(super) doubtful: DoubtfulTexts,
+    /// Whether no sample document could hold it, so that its defaults and aliases are unknown.
+    #[serde(skip)]
+    pub(super) is_unsampled: bool,
+}
+
+/// The texts in an enum or in its fields that it may read as others, apart from known aliases.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DoubtfulTexts {
+    pub(super) listed: Vec<Value>,
+    /// The variant with `#[serde(other)]`, which any text may stand for.
+    pub(super) catch_all: Option<Value>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -132,6 +153,11 @@ impl Shape {
         self.is_open() && (!self.knows_names() || self.enums.iter().any(|it| it.has_field(name)))
     }
 
+    /// Lists the fields that some variants of its tagged enums have a default for.
+    pub(super) fn variant_defaults(&self) -> impl Iterator<Item = (&String, &Fallback)> {
+        self.enums.iter().flat_map(|it| &it.defaults)
+    }
+
     /// Returns whether [`Shape::may_have`] is certain although the shape is open.
     pub(super) fn knows_names(&self) -> bool {
         self.has_variants || !self.enums.is_empty()
@@ -149,12 +175,30 @@ impl Model {
             is_vague: false,
             enums: Vec::new(),
             has_variants: false,
+            variant_aliases: BTreeMap::new(),
+            doubtful: DoubtfulTexts { listed: Vec::new(), catch_all: None },
+            is_unsampled: false,
         };
         at.and_then(|at| self.shapes.get(at)).unwrap_or(&ANY)
     }
 
-    pub(super) fn top_level(&self) -> &[Member] {
-        &self.shape(Some(0)).members
+    pub(super) fn reread(&self) -> Option<Reread> {
+        self.rust_type.as_ref().map(|it| it.reread)
+    }
+
+    /// Returns the model that knows most about the type.
+    pub(super) fn latest(&self) -> &Self {
+        self.completed.get().map_or(self, |completed| completed)
+    }
+
+    /// Returns whether stored documents could show more about the type.
+    pub(super) fn lacks_samples(&self) -> bool {
+        self.completed.get().is_none() && self.shapes.iter().any(|shape| shape.is_unsampled)
+    }
+
+    /// Describes the type again, with these values to try where no usual one fits.
+    pub(super) fn complete(&self, stored: &[Value]) {
+        self.completed.get_or_init(|| Box::new(self.described_with(stored)));
     }
 
     /// Lists the paths that have a kind, outermost first. It does not follow a type into itself.

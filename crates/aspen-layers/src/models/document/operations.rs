@@ -170,7 +170,7 @@ impl Collection {
             };
             form(found).is_some_and(|found| Some(found) == form(wanted))
         };
-        let renamed = self.model.as_ref().map(|model| model.stored_patch(patch)).transpose()?;
+        let renamed = self.model().map(|model| model.stored_patch(patch)).transpose()?;
         Ok(renamed.as_ref().unwrap_or(patch).apply_with(document, &is_same)?)
     }
 

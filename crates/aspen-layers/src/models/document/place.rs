@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::field::{FieldPath, PathSegment, element};
-use super::model::{Model, Reread, ValueType};
+use super::model::{DoubtfulTexts, Model, Reread, ValueType};
 use super::{DOCUMENT_DEPTH_MAX, DocumentError};
 use crate::FieldKind;
-use crate::models::declared::{Declared, Fallback, Missing};
+use crate::models::declared::{Declared, Fallback, Missing, VariantAliases};
 use crate::tuple::Element;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,6 +22,8 @@ pub(super) struct Place {
     /// Each has the position of its segment.
     #[serde(default)]
     pub(super) fallbacks: Vec<(usize, Fallback)>,
+    #[serde(default, skip_serializing_if = "VariantAliases::is_empty")]
+    pub(super) variant_aliases: VariantAliases,
 }
 
 /// A place, with what is known about its values.
@@ -36,12 +38,37 @@ pub(super) struct KnownPlace<'a> {
     pub(super) choices: &'a [Value],
     /// Whether it is in a type that reads more than it shows.
     pub(super) is_vague: bool,
-    /// Set for a field inside such a type, whose defaults and aliases only reading can show.
+    pub(super) doubtful: Option<&'a DoubtfulTexts>,
+    /// Whether it is a field of such a type, and so may have a hidden default or alias.
+    pub(super) is_hidden: bool,
+    /// Whether the path passes a type that has no sample, with the same effect.
+    pub(super) is_unsampled: bool,
+    /// Shows what the type makes of one document.
     pub(super) reread: Option<Reread>,
-    /// Whether that type does not even show if it has the field.
+    /// Whether the type does not even show if it has the field.
     pub(super) is_unconfirmed: bool,
     /// Whether the model is a Rust type. Python converts an operand such as `"7"` by its field.
     pub(super) is_strict: bool,
+}
+
+impl KnownPlace<'_> {
+    /// Returns a place that no model describes.
+    pub(super) fn bare(place: Place, renamed: FieldPath) -> Self {
+        Self {
+            holds: place.kind.map_or(ValueType::Any, ValueType::Kind),
+            place,
+            renamed,
+            shape: None,
+            choices: &[],
+            is_vague: false,
+            doubtful: None,
+            is_hidden: false,
+            is_unsampled: false,
+            reread: None,
+            is_unconfirmed: false,
+            is_strict: false,
+        }
+    }
 }
 
 /// All that tells what a path means.
@@ -56,18 +83,9 @@ impl<'a> Vocabulary<'a> {
     /// If the model lacks the field.
     pub(super) fn locate(self, written: &FieldPath) -> Result<KnownPlace<'a>, DocumentError> {
         let empty = FieldPath { segments: Vec::new() };
-        let (place, shape) = (Place::plain(empty.clone()), self.model.map(|_| 0));
-        let mut found = KnownPlace {
-            place,
-            renamed: empty,
-            holds: ValueType::Any,
-            shape,
-            choices: &[],
-            is_vague: false,
-            reread: None,
-            is_unconfirmed: false,
-            is_strict: self.model.is_some_and(|model| model.reread.is_some()),
-        };
+        let mut found = KnownPlace::bare(Place::plain(empty.clone()), empty);
+        (found.shape, found.reread) = (self.model.map(|_| 0), self.model.and_then(Model::reread));
+        found.is_strict = found.reread.is_some();
         for segment in &written.segments {
             if *segment != PathSegment::Each {
                 self.enter_lists(&mut found);
@@ -84,9 +102,12 @@ impl<'a> Vocabulary<'a> {
         // The id is a text, by which a lookup finds the document.
         let is_id = found.holds == ValueType::Kind(FieldKind::Uuid) && found.place.name() == "id";
         found.place.kind = found.holds.kind().filter(|_| !is_id).map(FieldKind::family);
-        found.reread = self.model.filter(|_| found.is_vague).and_then(|model| model.reread);
-        found.is_vague |= self.model.is_some_and(|model| model.shape(found.shape).is_vague);
-        found.choices = self.model.map_or(&[], |model| &model.shape(found.shape).choices);
+        if let Some(shape) = self.model.map(|model| model.shape(found.shape)) {
+            found.is_vague |= shape.is_vague;
+            (found.choices, found.place.variant_aliases) =
+                (&shape.choices, shape.variant_aliases.clone());
+            found.doubtful = found.doubtful.or(shape.is_vague.then_some(&shape.doubtful));
+        }
         Ok(found)
     }
 
@@ -117,7 +138,7 @@ impl<'a> Vocabulary<'a> {
     }
 
     /// Follows one segment in the model. Returns whether it has such a field.
-    fn step(self, found: &mut KnownPlace<'_>, segment: &PathSegment) -> bool {
+    fn step(self, found: &mut KnownPlace<'a>, segment: &PathSegment) -> bool {
         let Some(shape) = self.model.map(|model| model.shape(found.shape)) else { return true };
         let (member, is_known) = match segment {
             PathSegment::Each => (None, shape.holds == ValueType::LIST || shape.holds.is_unknown()),
@@ -126,12 +147,18 @@ impl<'a> Vocabulary<'a> {
                 None => (None, shape.may_have(name)),
             },
         };
-        found.is_vague |= shape.is_vague && member.is_none();
+        if shape.is_vague && member.is_none() {
+            (found.is_vague, found.is_hidden, found.doubtful) = (true, true, Some(&shape.doubtful));
+        }
+        found.is_unsampled |= shape.is_unsampled;
         found.is_unconfirmed |=
             found.is_vague && *segment != PathSegment::Each && !shape.knows_names();
         let Place { path, fallbacks, .. } = &mut found.place;
-        if let Some(member) = member.filter(|member| member.fallback != Fallback::default()) {
-            fallbacks.push((path.segments.len(), member.fallback.clone()));
+        let is_named = |name: &str| matches!(segment, PathSegment::Name(it) if it == name);
+        let of_variants = || shape.variant_defaults().find(|(name, _)| is_named(name));
+        let fallback = member.map(|it| &it.fallback).or_else(|| Some(of_variants()?.1));
+        if let Some(fallback) = fallback.filter(|it| **it != Fallback::default()) {
+            fallbacks.push((path.segments.len(), fallback.clone()));
         }
         path.segments.push(member.map_or(segment.clone(), |it| PathSegment::Name(it.name.clone())));
         found.shape = member.map(|member| member.shape).or(shape.rest);
@@ -167,6 +194,8 @@ pub(super) struct Reached<'a> {
     pub(super) passes_array: bool,
     /// Whether it ends at one.
     pub(super) ends_at_array: bool,
+    /// Whether a fallback may have stood in for a name.
+    pub(super) is_filled: bool,
     /// The default of a missing field, if it is not a fixed value.
     pub(super) lacks: Option<&'a Missing>,
 }
@@ -182,7 +211,7 @@ pub(super) enum Arrays {
 
 impl Place {
     pub(super) fn plain(path: FieldPath) -> Self {
-        Self { path, added: 0, kind: None, fallbacks: Vec::new() }
+        Self { path, added: 0, kind: None, fallbacks: Vec::new(), variant_aliases: [].into() }
     }
 
     /// Returns its name in plans and in the columns of indexes.
@@ -198,6 +227,7 @@ impl Place {
 
     /// Returns the form by which a value is compared. One of another kind equals only itself.
     pub(super) fn form(&self, value: &Value) -> Element {
+        let value = value.as_str().and_then(|it| self.variant_aliases.get(it)).unwrap_or(value);
         match self.kind.filter(|_| !value.is_null()) {
             Some(kind) => kind.form(value).unwrap_or_else(|| value.to_string().into_bytes().into()),
             None => element(value),
@@ -220,6 +250,7 @@ impl Place {
         let segments = &self.path.segments;
         let (next, items) = match (segments.get(at), value) {
             (Some(PathSegment::Name(name)), Value::Object(fields)) => {
+                reached.is_filled |= !self.fallbacks.is_empty() && !fields.contains_key(name);
                 let found = self.member(at, name, fields).unwrap_or_else(|missing| {
                     reached.lacks = Some(missing);
                     None
@@ -273,7 +304,8 @@ impl Place {
             let has_value = |default| {
                 self.reach(at + 1, default, Arrays::Entered).values.iter().any(|it| !it.is_null())
             };
-            let is_fixed = matches!(missing, Missing::Value(default) if has_value(default));
+            let is_fixed = matches!(missing, Missing::Value(default) if has_value(default))
+                || matches!(missing, Missing::Classes(_));
             (
                 *at,
                 Fallback {

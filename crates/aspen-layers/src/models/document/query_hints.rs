@@ -52,6 +52,10 @@ impl Collection {
         reader: &Reader,
         mut query: Query,
     ) -> Result<(index::Collection<DocumentCodec>, Query), DocumentError> {
+        if self.model.as_ref().is_some_and(|model| model.lacks_samples()) {
+            // The query is right without them, only slower.
+            drop(self.complete_model().await);
+        }
         let mut opened = self.opened();
         let mut catalogs = catalogs_for(&opened, reader).await?;
         let indexes = &opened.metadata.options.indexes;

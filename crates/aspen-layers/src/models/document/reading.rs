@@ -13,7 +13,6 @@ use serde_json::Value;
 use super::codec::{Body, DocumentCodec};
 use super::field::{FieldPath, ID_PATH, PathSegment};
 use super::filter::index_filter;
-use super::model::ValueType;
 use super::place::{Arrays, KnownPlace, Place, Vocabulary};
 use super::resolved::ResolvedFields;
 use super::{DocumentError, DocumentIndex};
@@ -53,8 +52,13 @@ impl Reading {
             // Elsewhere, a query finds the documents that lack the field among the nulls.
             if index.unique || !is_column || place.path.is_each() {
                 let modelled = words.locate(&path).ok().filter(|it| it.place.path == place.path);
-                let wanted = modelled.map(|it| it.place.fixed_fallbacks(&|_| true));
+                let wanted = modelled.as_ref().map(|it| it.place.fixed_fallbacks(&|_| true));
                 let kept = earlier.places.get(&path.to_string()).filter(|it| it.path == place.path);
+                // A later version of an enum may use an alias for a variant of its own.
+                let of_enum = modelled.as_ref().filter(|it| !it.choices.is_empty());
+                let aliased = of_enum.map(|it| &it.place).or(kept);
+                place.variant_aliases =
+                    aliased.map(|it| it.variant_aliases.clone()).unwrap_or_default();
                 let kept = kept.map(|it| it.fallbacks.clone()).unwrap_or_default();
                 place.fallbacks = combined(index, &path, kept, wanted.unwrap_or_default())?;
             }
@@ -79,18 +83,7 @@ impl Reading {
             .get(&path.to_string())
             .cloned()
             .unwrap_or_else(|| Place::plain(path.clone()));
-        let holds = place.kind.map_or(ValueType::Any, ValueType::Kind);
-        KnownPlace {
-            place,
-            renamed: path.clone(),
-            holds,
-            shape: None,
-            choices: &[],
-            is_vague: false,
-            reread: None,
-            is_unconfirmed: false,
-            is_strict: false,
-        }
+        KnownPlace::bare(place, path.clone())
     }
 }
 
@@ -102,10 +95,9 @@ fn combined(
     wanted: Vec<(usize, Fallback)>,
 ) -> Result<Vec<(usize, Fallback)>, InvalidRequest> {
     let mut all = BTreeMap::from_iter(kept);
-    for (at, Fallback { mut aliases, missing }) in wanted {
+    for (at, Fallback { aliases, missing }) in wanted {
         let fallback = all.entry(at).or_default();
-        aliases.retain(|alias| !fallback.aliases.contains(alias));
-        fallback.aliases.extend(aliases);
+        fallback.add_aliases(&aliases);
         match (&fallback.missing, missing) {
             (Missing::Value(kept), Missing::Value(wanted)) if *kept != wanted => {
                 return Err(InvalidRequest::new(format!(
@@ -271,11 +263,14 @@ impl TupleSource<DocumentCodec> for DocumentTuples {
 impl fmt::Display for DocumentTuples {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let filtered = self.filtered.0.values().map(|field| &field.place);
-        for place in
-            self.columns.iter().flatten().chain(filtered).filter(|it| !it.fallbacks.is_empty())
-        {
-            let fallbacks = serde_json::to_string(&place.fallbacks).map_err(|_| fmt::Error)?;
-            write!(f, " reading {} with {fallbacks}", place.path)?;
+        for place in self.columns.iter().flatten().chain(filtered) {
+            if !place.fallbacks.is_empty() {
+                let fallbacks = serde_json::to_string(&place.fallbacks).map_err(|_| fmt::Error)?;
+                write!(f, " reading {} with {fallbacks}", place.path)?;
+            }
+            for (alias, variant) in &place.variant_aliases {
+                write!(f, " reading {alias:?} in {} as {variant}", place.path)?;
+            }
         }
         f.write_str(if self.is_paired { " per element" } else { "" })
     }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::codec::Body;
 use super::field::{EXACT_PREFIX, FieldPath, ID_PATH, element, exact_element};
-use super::model::{Reread, ValueType};
+use super::model::{DoubtfulTexts, Reread, ValueType};
 use super::place::{Arrays, KnownPlace, Place, Reached};
 use super::{DocumentError, operand};
 use crate::FieldKind;
@@ -35,8 +35,11 @@ pub(super) struct ResolvedField {
     pub(super) is_zoned: Option<bool>,
     /// If its type reads more than it shows: the values that it writes, as far as they are known.
     pub(super) vague: Option<Vec<Value>>,
-    /// See [`KnownPlace::reread`].
-    pub(super) reread: Option<Reread>,
+    pub(super) doubtful: DoubtfulTexts,
+    /// See [`KnownPlace`] for these three.
+    pub(super) is_hidden: bool,
+    pub(super) is_unsampled: bool,
+    reread: Option<Reread>,
     pub(super) tests: Vec<Test>,
     pub(super) is_negated: bool,
     pub(super) is_ordered: bool,
@@ -247,7 +250,10 @@ impl ResolvedFields {
             is_modelled: found.shape.is_some(),
             is_zoned,
             vague: found.is_vague.then(|| found.choices.to_vec()),
-            reread: found.reread,
+            doubtful: found.doubtful.cloned().unwrap_or_default(),
+            is_hidden: found.is_hidden,
+            is_unsampled: found.is_unsampled,
+            reread: found.reread.filter(|_| found.is_vague || found.is_unsampled),
             tests: Vec::new(),
             is_negated: false,
             is_ordered: false,
@@ -272,7 +278,7 @@ impl ResolvedField {
         body: &Body,
     ) -> Result<Vec<Element>, InvalidRequest> {
         let (place, path) = (&self.place, &self.place.path);
-        let reread = self.reread_if_incomplete(body)?;
+        let reread = self.reread_if_in_doubt(body)?;
         let body = reread.as_ref().unwrap_or(body);
         body.reach(place, Arrays::Entered, |Reached { values, lacks, .. }| match lacks {
             Some(Missing::Id) => Ok(vec![self.form(id, &id.into())?]),
@@ -286,13 +292,24 @@ impl ResolvedField {
         })?
     }
 
-    /// Returns the document as its type reads it, if the type may fill in this field.
-    fn reread_if_incomplete(&self, body: &Body) -> Result<Option<Body>, InvalidRequest> {
-        let Some(reread) = self.reread else { return Ok(None) };
-        let stored = body.value()?;
-        let Reached { values, passes_array, .. } = self.place.reach(0, stored, Arrays::Entered);
-        let may_lack = values.is_empty() || passes_array || self.place.path.is_each();
-        Ok(may_lack.then(|| reread(stored)).flatten().map(Body::of))
+    /// Returns the document as its type reads it, if the type may fill in or change this field.
+    fn reread_if_in_doubt(&self, body: &Body) -> Result<Option<Body>, InvalidRequest> {
+        let (Some(reread), place) = (self.reread, &self.place) else { return Ok(None) };
+        let may_change = |value: &&Value| {
+            let is_own =
+                |own: &Vec<Value>| own.contains(value) && !self.doubtful.listed.contains(value);
+            value.is_string() && place.kind.is_none() && !self.vague.as_ref().is_none_or(is_own)
+        };
+        let stored_count = body.reach(place, Arrays::Entered, |found| {
+            let may_lack = found.values.is_empty() || found.passes_array || place.path.is_each();
+            let may_fill = (may_lack || found.is_filled) && (self.is_hidden || self.is_unsampled);
+            (may_fill || found.values.iter().any(may_change)).then_some(found.values.len())
+        })?;
+        let Some(stored_count) = stored_count else { return Ok(None) };
+        // The type may read a field that it does not write.
+        let keeps_values =
+            |read: &Value| place.reach(0, read, Arrays::Entered).values.len() >= stored_count;
+        Ok(reread(body.value()?).filter(keeps_values).map(Body::of))
     }
 
     /// Returns whether a test has an operand that no text equals.
@@ -318,7 +335,7 @@ impl ResolvedField {
         let is_sorted =
             self.is_ordered || self.tests.iter().any(|it| matches!(it, Test::Within(_)));
         let problem = if !choices.is_empty() && !choices.iter().any(|it| it == text) {
-            "which the type reads as another variant; rewrite that document"
+            "which is not the name of a variant; rewrite that document"
         } else if self.holds == ValueType::Any
             && (is_sorted || self.has_number_operand())
             && (is_of(FieldKind::Decimal) || is_of(FieldKind::Datetime) && text.contains(':'))
@@ -386,7 +403,8 @@ impl ResolvedField {
         {
             return Err(zone_mismatch(&self.place, is_zoned, &format!(" in document {id}")));
         }
-        value.as_str().map_or(Ok(()), |text| self.refuse_if_vague(id, text))?;
+        let text = value.as_str().filter(|text| !self.place.variant_aliases.contains_key(*text));
+        text.map_or(Ok(()), |text| self.refuse_if_vague(id, text))?;
         let fits = match (self.holds, &form) {
             (_, Element::Null) | (ValueType::Any | ValueType::Opaque | ValueType::Object, _) => {
                 true

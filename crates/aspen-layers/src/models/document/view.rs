@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use aspen_core::InvalidRequest;
+use serde_json::Value;
 
 use super::codec::{Body, DocumentCodec};
-use super::model::ValueType;
+use super::field::element;
+use super::model::{DoubtfulTexts, ValueType};
 use super::opened::OpenedCollection;
 use super::place::{Arrays, Place};
 use super::resolved::{ResolvedField, ResolvedFields};
@@ -53,15 +55,21 @@ impl FieldView<DocumentCodec> for DocumentView {
             let Some(field) = self.fields.0.get(name) else { continue };
             // A document that the filter has left out has no entry to doubt.
             self.doubt_of_missing(field, &filtered.place).filter(|doubt| doubt.tests.is_empty())?;
+            (field.place.variant_aliases == filtered.place.variant_aliases).then_some(())?;
         }
         let doubt = |(column, place): (&Column, &Option<Place>)| {
             let Some((field, place)) = self.fields.0.get(&column.path).zip(place.as_ref()) else {
                 return Some(Doubt::default());
             };
+            let aliases = &place.variant_aliases;
+            (aliases.is_empty() || *aliases == field.place.variant_aliases).then_some(())?;
             let mut doubt = self.doubt_of_missing(field, place)?;
             // Nor has an element that lacks the field.
             if column.each && !doubt.tests.is_empty() {
                 return None;
+            }
+            if field.is_unsampled && !column.each && doubt.tests.is_empty() {
+                doubt.tests.push(Test::In(vec![Element::Null]));
             }
             doubt.tests.extend(self.other_types(field));
             if field.has_number_range() && field.vague.is_none() {
@@ -131,16 +139,16 @@ impl DocumentView {
             (field.place.fixed_fallbacks(&may_occur), indexed.fixed_fallbacks(&may_occur));
         let missing = || field.place.fallbacks.iter().map(|(_, it)| &it.missing);
         let has_computed = missing().any(|it| !matches!(it, Missing::Null | Missing::Value(_)));
-        // The default inside an enum or a union depends on the document.
-        let varies =
-            field.reread.is_some() || missing().any(|it| matches!(it, Missing::Classes(_)));
         let nulls = |is_doubted: bool| {
             let tests = Vec::from_iter(is_doubted.then(|| Test::In(vec![Element::Null])));
             Some(Doubt { tests, ..Doubt::default() })
         };
         let takes_null = field.is_negated || field.tests.iter().any(|it| it.passes(&Element::Null));
         match () {
-            () if varies && (of_index.is_empty() || own == of_index) => nulls(true),
+            () if field.is_hidden && (of_index.is_empty() || own == of_index) => {
+                let tests = vec![Test::In(filled_in(indexed))];
+                Some(Doubt { tests, ..Doubt::default() })
+            }
             () if own == of_index => nulls(has_computed && !indexed.path.is_each()),
             () if of_index.is_empty() => {
                 nulls(has_computed || own.iter().any(|it| differs_from_null(field, it)))
@@ -168,8 +176,23 @@ impl DocumentView {
         };
         let tests =
             other_zone.into_iter().chain(least.map(|least| within(Included(least), Unbounded)));
-        tests.chain(vague_texts(field)).filter(|_| field.is_compared()).collect()
+        let texts = vague_texts(field).into_iter().chain(doubtful_texts(field));
+        tests.chain(texts).filter(|_| field.is_compared()).collect()
     }
+}
+
+/// Returns what an index has for a missing field, which the document may have under a hidden alias.
+fn filled_in(indexed: &Place) -> Vec<Element> {
+    let mut all = vec![Element::Null];
+    for (at, fallback) in &indexed.fallbacks {
+        let Missing::Classes(classes) = &fallback.missing else { continue };
+        for class in classes {
+            let Missing::Value(default) = &class.missing else { continue };
+            let values = indexed.reach(at + 1, default, Arrays::Entered).values;
+            all.extend(values.into_iter().map(|value| indexed.form(value)));
+        }
+    }
+    all
 }
 
 /// Returns the test of the times with a zone, or of those without.
@@ -180,7 +203,7 @@ fn times(is_zoned: bool) -> Test {
     }
 }
 
-/// Returns the texts that [`ResolvedField::refuse_if_vague`] must see, although no test takes them.
+/// Returns the texts that the type may read as something else, or that a query must refuse.
 fn vague_texts(field: &ResolvedField) -> Vec<Test> {
     let is_numeric = field.holds == ValueType::Any && field.has_number_operand();
     let Some(choices) = field.vague.as_ref().filter(|it| !it.is_empty() || is_numeric) else {
@@ -192,6 +215,16 @@ fn vague_texts(field: &ResolvedField) -> Vec<Test> {
     let lower = std::iter::once(Included("".into())).chain(ends.clone());
     let gaps = lower.zip(ends.chain([Unbounded]));
     gaps.map(|(lower, upper)| Test::Within(Interval { lower, upper })).collect()
+}
+
+fn doubtful_texts(field: &ResolvedField) -> Option<Test> {
+    let DoubtfulTexts { listed, catch_all } = &field.doubtful;
+    let is_listed =
+        |test: &Test, name: &Value| matches!(test, Test::In(all) if all.contains(&element(name)));
+    if catch_all.as_ref().is_some_and(|name| field.tests.iter().any(|test| is_listed(test, name))) {
+        return Some(Test::StartsWith(String::new()));
+    }
+    (!listed.is_empty()).then(|| Test::In(listed.iter().map(element).collect()))
 }
 
 /// Returns whether the query treats what a fallback gives otherwise than null.

@@ -7,6 +7,7 @@ use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 use super::super::entry_ranges::{entry_ranges, ordered_value};
 use super::super::index_ranges::{ValueRange, key_ranges, sql_value};
 use super::{ColumnSource, LayerTable, ReadRange, RowSource};
+use crate::models::declared::VariantAliases;
 use crate::tuple::Element;
 
 impl LayerTable {
@@ -52,6 +53,11 @@ impl LayerTable {
             if self.may_fill_null(index, place) && !ranges.contains(&null) {
                 ranges.push(null.clone());
             }
+            for alias in self.aliases_at(index, place).into_iter().flat_map(|all| all.keys()) {
+                let bound = Included(SqlValue::from(alias.as_str()));
+                let range = (bound.clone(), bound);
+                ranges.extend((!ranges.contains(&range)).then_some(range));
+            }
         }
         key_ranges(stored, &values)
     }
@@ -63,6 +69,11 @@ impl LayerTable {
             self.columns[*column].1.is_field_or_number()
                 || self.fallbacks.iter().any(|it| it.0 == *column)
         })
+    }
+
+    /// Returns the texts in a column of an index that the table shows as others.
+    fn aliases_at(&self, index: usize, place: usize) -> Option<&VariantAliases> {
+        self.variant_aliases.get(self.indexes.get(index)?.columns.get(place)?)
     }
 
     /// Returns the key of the row that an entry of an index refers to, unless it is malformed.
@@ -86,7 +97,7 @@ impl LayerTable {
                 return Some((entry.key.clone(), ordered_value(keys.decode(&entry.key).ok()?)?));
             }
         };
-        let stored = self.indexes.get(index)?;
+        let stored = self.indexes.get(index).filter(|_| self.aliases_at(index, place).is_none())?;
         let (key, values) = documents.decode_entry(stored, entry)?;
         let mut value = SqlValue::Null;
         // After a column of a kind whose value is not told, the entries may be in another order.

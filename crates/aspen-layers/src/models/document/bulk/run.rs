@@ -124,7 +124,7 @@ impl BulkRun {
     async fn confirm_names(&self) -> Result<(), DocumentError> {
         let (documents, mut paths) = (self.change.documents.using_index(ID_PATH), Vec::new());
         self.change.filter.paths(&mut paths);
-        paths.retain(|path| documents.model.as_ref().is_some_and(|it| it.cannot_confirm(path)));
+        paths.retain(|path| documents.model().is_some_and(|it| it.cannot_confirm(path)));
         for path in paths {
             let any = Query::new(!field(path.to_owned()).is_null()).ascending(ID_PATH).limit(1);
             let mut found = documents.select(&documents.snapshot().await?, any, [""; 0]).await?;

@@ -8,6 +8,7 @@ mod enums;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::OnceLock;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -35,14 +36,45 @@ impl Model {
         names: &'static [&'static str],
         flattened: Vec<Self>,
     ) -> Self {
-        let mut describer = Describer {
+        let rust_type = RustType {
+            name: std::any::type_name::<T>(),
             enter: |probe| drop(probe.enter(PhantomData::<T>)),
             reread: |document| serde_json::to_value(T::deserialize(document).ok()?).ok(),
-            own_names: (!flattened.is_empty()).then_some(names),
-            candidates: samples(),
+            names,
+            flattened,
+        };
+        rust_type.describe(&[])
+    }
+
+    pub(super) fn described_with(&self, stored: &[Value]) -> Self {
+        let Some(mut rust_type) = self.rust_type.clone() else { return self.clone() };
+        rust_type.flattened.iter_mut().for_each(|inner| *inner = inner.described_with(stored));
+        rust_type.describe(stored)
+    }
+}
+
+/// All that is needed to describe a type.
+#[derive(Clone, Debug)]
+pub(super) struct RustType {
+    name: &'static str,
+    enter: fn(Probe<'_, '_>),
+    pub(super) reread: Reread,
+    names: &'static [&'static str],
+    flattened: Vec<Model>,
+}
+
+impl RustType {
+    fn describe(self, stored: &[Value]) -> Model {
+        let flattened = &self.flattened;
+        let mut describer = Describer {
+            enter: self.enter,
+            reread: self.reread,
+            own_names: (!flattened.is_empty()).then_some(self.names),
+            candidates: [&samples()[..], stored].concat(),
             shapes: Vec::new(),
             samples: Vec::new(),
             known: BTreeMap::new(),
+            structs: Vec::new(),
             defaulted: Vec::new(),
             enums: Vec::new(),
             tagged: Vec::new(),
@@ -53,8 +85,8 @@ impl Model {
             let enums = flattened.iter().flat_map(|inner| &inner.shape(Some(0)).enums);
             describer.shapes[0].enums.extend(enums.cloned());
         }
-        flattened.into_iter().for_each(|inner| describer.flatten(inner));
-        describer.finish(std::any::type_name::<T>(), names)
+        flattened.iter().for_each(|inner| describer.flatten(inner.clone()));
+        describer.finish(self)
     }
 }
 
@@ -93,12 +125,13 @@ struct Describer {
     samples: Vec<Option<Value>>,
     /// The shapes of structs and enums, by their types and names.
     known: BTreeMap<(&'static str, &'static [&'static str]), usize>,
+    structs: Vec<(Path, usize)>,
     /// The fields that may have a default: their struct's path and shape, their place in it, and
     /// whether they are optional.
     defaulted: Vec<(Path, usize, usize, bool)>,
     enums: Vec<(Path, usize)>,
-    /// The enums with a tag, and samples of each variant.
-    tagged: Vec<(Path, usize, Vec<Value>)>,
+    /// The enums with a tag, and samples of each variant, as far as there are any.
+    tagged: Vec<(Path, usize, Vec<Option<Value>>)>,
 }
 
 impl Describer {
@@ -211,10 +244,13 @@ impl Describer {
         }
         self.shapes[at].members = members.into_iter().map(|(member, _)| member).collect();
         let sample = Value::from(sample);
+        let is_refused = self.refusal(path, &sample).is_some();
+        // A struct may check its fields against each other. The document also has flattened ones.
+        let whole = (is_refused && at > 0).then(|| self.accepted(path, Value::is_object));
+        self.samples[at] = whole.flatten().or(Some(sample));
+        self.structs.push((path.clone(), at));
         // An adjacently tagged enum looks like a struct of its tag and its content.
-        let may_be_enum = names.len() == 2 && self.refusal(path, &sample).is_some();
-        self.samples[at] = Some(sample);
-        if may_be_enum {
+        if names.len() == 2 && is_refused {
             self.sample_variants(path, at);
         }
     }
@@ -259,6 +295,9 @@ impl Describer {
         let others = outer.is_open().then(|| outer.rest.unwrap_or(usize::MAX / 2));
         self.shapes[0].rest = self.shapes[0].rest.or(others);
         self.shapes[0].is_vague |= outer.is_vague;
+        let doubtful = &mut self.shapes[0].doubtful;
+        doubtful.listed.extend(outer.doubtful.listed);
+        doubtful.catch_all = doubtful.catch_all.take().or(outer.doubtful.catch_all);
         self.shapes[0].members.extend(outer.members);
         if let (Some(Value::Object(own)), Some(Value::Object(more))) =
             (&mut self.samples[0], inner.sample)
@@ -267,24 +306,33 @@ impl Describer {
         }
     }
 
-    fn finish(mut self, type_name: &str, names: &[&str]) -> Model {
+    fn finish(mut self, rust_type: RustType) -> Model {
+        for (path, at) in std::mem::take(&mut self.structs) {
+            let document =
+                self.samples[at].as_ref().and_then(|it| self.written_document(&path, it));
+            self.shapes[at].is_unsampled |= document.is_none();
+        }
         for (path, at, place, is_optional) in std::mem::take(&mut self.defaulted) {
             let unknown = if is_optional { Missing::Null } else { Missing::Unknown };
             let missing = self.default_of(&path, at, place, is_optional).unwrap_or(unknown);
             self.shapes[at].members[place].fallback.missing = missing;
         }
         for (path, at) in std::mem::take(&mut self.enums) {
-            self.remove_aliases(&path, at);
+            self.separate_aliases(&path, at);
             self.join_aliases(&path, at);
         }
         for (path, at, variants) in std::mem::take(&mut self.tagged) {
-            self.describe_tagged(&path, at, &variants);
+            self.note_doubtful(&path, at, &variants);
+            match variants.into_iter().collect::<Option<Vec<_>>>() {
+                Some(all) => drop(self.describe_tagged(&path, at, &all)),
+                None => self.shapes[at].is_unsampled = true,
+            }
         }
         // A field may be written without being read. Those of an enum stay its own.
         let sample = self.samples[0].as_ref().filter(|_| !self.shapes[0].is_vague);
         let written = sample.and_then(|sample| self.written(&Path::default(), sample));
         let written = written.iter().filter_map(Value::as_object).flat_map(Map::keys);
-        for name in written.map(String::as_str).chain(names.iter().copied()) {
+        for name in written.map(String::as_str).chain(rust_type.names.iter().copied()) {
             if self.shapes[0].member_or_alias(name).is_none() {
                 let shape = self.add(ValueType::Any, None);
                 self.shapes[0].members.push(Member {
@@ -294,8 +342,14 @@ impl Describer {
                 });
             }
         }
-        let (sample, reread) = (self.samples.swap_remove(0), Some(self.reread));
-        Model { name: type_name.to_owned(), shapes: self.shapes, coerces: false, sample, reread }
+        Model {
+            name: rust_type.name.to_owned(),
+            shapes: self.shapes,
+            coerces: false,
+            sample: self.samples.swap_remove(0),
+            rust_type: Some(rust_type),
+            completed: OnceLock::new(),
+        }
     }
 
     fn default_of(

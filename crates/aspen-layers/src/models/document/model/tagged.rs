@@ -3,17 +3,20 @@
 //! Its errors name the tag, the variants and each missing field, which is enough to build a sample
 //! of each variant. A name is one of the enum's if adding it to a sample has an effect.
 
+use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 
 use serde_json::{Value, json};
 
 use super::Reread;
+use crate::FieldKind;
+use crate::models::declared::{Fallback, Missing, UnionClass};
 
 /// The most fields that a sample is given.
 const SAMPLE_FIELDS_MAX: usize = 200;
 
 /// No type has a field or a variant of this name.
-const NO_NAME: &str = "\0";
+pub(super) const NO_NAME: &str = "\0";
 
 /// Returns the error with which a type refuses a value.
 type Refusal<'a> = &'a dyn Fn(&Value) -> Option<String>;
@@ -93,6 +96,35 @@ fn with_field(sample: &Value, object: &str, name: &str, value: &Value) -> Option
     Some(sample)
 }
 
+/// Returns the fixed defaults that follow from an enum's tag, by the names of their fields.
+pub(super) fn defaults(
+    tag: &str,
+    variants: &[Value],
+    written: &dyn Fn(&Value) -> Option<Value>,
+) -> BTreeMap<String, Fallback> {
+    let mut classes = BTreeMap::<String, Vec<UnionClass>>::new();
+    for samples in variants.chunk_by(|one, other| one[tag] == other[tag]) {
+        let Some(Value::Object(first)) = written(&samples[0]) else { continue };
+        let again = Vec::from_iter(samples.iter().map(|it| written(it).unwrap_or_default()));
+        for (name, value) in first {
+            // A default such as today's date only looks fixed.
+            let is_time =
+                [FieldKind::Datetime, FieldKind::Date].map(|it| it.form(&value).is_some());
+            let is_default = samples.iter().all(|sample| sample.get(&name).is_none());
+            let is_fixed = again.iter().all(|it| it[&name] == value) && !is_time.contains(&true);
+            if is_default && is_fixed && !value.is_null() {
+                classes.entry(name).or_default().push(UnionClass {
+                    required: vec![tag.to_owned()],
+                    choices: [(tag.to_owned(), vec![samples[0][tag].clone()])].into(),
+                    missing: Missing::Value(value),
+                });
+            }
+        }
+    }
+    let fallback = |classes| Fallback { aliases: Vec::new(), missing: Missing::Classes(classes) };
+    classes.into_iter().map(|(name, classes)| (name, fallback(classes))).collect()
+}
+
 /// A tagged enum whose variants all have a sample.
 #[derive(Clone, Debug)]
 pub(super) struct TaggedEnum {
@@ -101,6 +133,7 @@ pub(super) struct TaggedEnum {
     pub(super) documents: Vec<Value>,
     /// The JSON Pointer of the enum in those documents.
     pub(super) pointer: String,
+    pub(super) defaults: BTreeMap<String, Fallback>,
 }
 
 impl TaggedEnum {
