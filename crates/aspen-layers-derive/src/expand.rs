@@ -25,6 +25,10 @@ pub(crate) fn document_type(home: &TokenStream, input: &DeriveInput) -> syn::Res
     let indexes = indexes(home, &fields, &attributes.indexes)?;
     let names = fields.iter().flat_map(Field::names);
     let flattened = fields.iter().filter_map(|field| field.flattened.as_ref());
+    let plain = fields.iter().filter_map(|field| {
+        let (name, (of_type, default)) = (field.names().next()?, field.plain.as_ref()?);
+        Some(quote!(#home::Model::field_type::<#of_type>().named(#name, #default)))
+    });
     let (name, (generics, arguments, bounds)) = (&input.ident, input.generics.split_for_impl());
     Ok(quote! {
         #[automatically_derived]
@@ -34,7 +38,7 @@ pub(crate) fn document_type(home: &TokenStream, input: &DeriveInput) -> syn::Res
             #schema
             fn model() -> #home::Model {
                 let flattened = ::std::vec![#(#home::Model::of::<#flattened>()),*];
-                #home::Model::of_struct::<Self>(&[#(#names),*], flattened)
+                #home::Model::of_struct::<Self>(&[#(#names),*], ::std::vec![#(#plain),*], flattened)
             }
             fn indexes() -> ::std::vec::Vec<#home::DocumentIndex> {
                 ::std::vec![#(#indexes),*]

@@ -3,6 +3,7 @@
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};
 use serde_derive_internals::ast::{Container, Data, Field as SerdeField, Style};
+use serde_derive_internals::attr::Default as SerdeDefault;
 use serde_derive_internals::{Ctxt, Derive};
 use syn::spanned::Spanned;
 use syn::{DeriveInput, Ident, Member};
@@ -19,6 +20,8 @@ pub(crate) struct Field {
     aliases: Vec<String>,
     /// If its own fields are in documents instead: a type that has them.
     pub(crate) flattened: Option<TokenStream>,
+    /// Its type and the function of its default, if nothing else decides how it is read.
+    pub(crate) plain: Option<(TokenStream, TokenStream)>,
 }
 
 /// Reads the fields of a struct.
@@ -38,20 +41,39 @@ pub(crate) fn of(home: &TokenStream, input: &DeriveInput) -> syn::Result<Vec<Fie
         return error("serde's `transparent` and `into` attributes are not supported");
     }
     // A generic or specially serialized type may not implement serde's traits.
-    let flattened = |field: &SerdeField<'_>| {
+    let is_plain = |field: &SerdeField<'_>| {
         let attributes = &field.attrs;
-        let is_plain = attributes.serialize_with().or(attributes.deserialize_with()).is_none()
+        attributes.serialize_with().or(attributes.deserialize_with()).is_none()
             && !(attributes.skip_serializing() || attributes.skip_deserializing())
-            && input.generics.params.is_empty();
-        attributes
-            .flatten()
-            .then(|| if is_plain { field.ty.to_token_stream() } else { quote!(#home::Json) })
+            && input.generics.params.is_empty()
     };
-    fields.iter().map(|field| Field::read(field, flattened(field))).collect()
+    let is_converted = attrs.type_from().or(attrs.type_try_from()).is_some();
+    let read = |field: &SerdeField<'_>| {
+        let (of_type, mut read) = (field.ty.to_token_stream(), Field::read(field)?);
+        let default = match field.attrs.default() {
+            SerdeDefault::None if !attrs.default().is_none() => None,
+            SerdeDefault::None => Some(quote!(::core::option::Option::None::<fn() -> #of_type>)),
+            SerdeDefault::Default => {
+                Some(some_function(&of_type, quote!(::core::default::Default::default)))
+            }
+            SerdeDefault::Path(path) => Some(some_function(&of_type, path.to_token_stream())),
+        };
+        if field.attrs.flatten() {
+            read.flattened = Some(if is_plain(field) { of_type } else { quote!(#home::Json) });
+        } else if is_plain(field) && !is_converted {
+            read.plain = default.map(|default| (of_type, default));
+        }
+        Ok(read)
+    };
+    fields.iter().map(read).collect()
+}
+
+fn some_function(of_type: &TokenStream, path: TokenStream) -> TokenStream {
+    quote!(::core::option::Option::Some::<fn() -> #of_type>(|| #path()))
 }
 
 impl Field {
-    fn read(field: &SerdeField<'_>, flattened: Option<TokenStream>) -> syn::Result<Self> {
+    fn read(field: &SerdeField<'_>) -> syn::Result<Self> {
         let Member::Named(ident) = &field.member else {
             return Err(syn::Error::new_spanned(field.original, "the field has no name"));
         };
@@ -60,7 +82,7 @@ impl Field {
         let attributes = OfField::read(&field.original.attrs)?;
         let aliases = field.attrs.aliases().iter().map(|alias| alias.value.clone());
         let aliases = aliases.filter(|alias| name.as_ref().is_some_and(|it| it != alias)).collect();
-        Ok(Self { ident: ident.clone(), attributes, name, aliases, flattened })
+        Ok(Self { ident: ident.clone(), attributes, name, aliases, flattened: None, plain: None })
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {

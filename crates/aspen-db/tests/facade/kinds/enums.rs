@@ -342,3 +342,45 @@ async fn a_unique_index_sees_the_default_of_a_variant() -> Result<()> {
     assert_eq!(jobs.using_index("once").count(field("last.code").eq(0)).await?, 1);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_skipped_default_is_not_taken_for_its_alias() -> Result<()> {
+    #[derive(Default, PartialEq, Serialize, Deserialize)]
+    enum Stage {
+        #[default]
+        #[serde(alias = "New")]
+        Open,
+        Done,
+    }
+
+    fn is_open(stage: &Stage) -> bool {
+        *stage == Stage::Open
+    }
+
+    #[derive(Default, Serialize, Deserialize)]
+    struct Review {
+        #[serde(default, skip_serializing_if = "is_open")]
+        stage: Stage,
+    }
+
+    #[derive(Default, Serialize, Deserialize, DocumentType)]
+    struct Task {
+        #[serde(default, skip_serializing_if = "is_open")]
+        stage: Stage,
+    }
+
+    #[derive(Default, Serialize, Deserialize, DocumentType)]
+    struct Draft {
+        review: Review,
+    }
+
+    let db = Aspen::memory().await?;
+    let (tasks, drafts) =
+        (db.collection::<Task>("tasks").await?, db.collection::<Draft>("drafts").await?);
+    tasks.insert(&Task::default()).await?;
+    assert_eq!(tasks.count(field("stage").eq("Open")).await?, 1);
+    assert_eq!(db.sql("SELECT stage FROM tasks").await?.deserialize::<String>()?, ["Open"]);
+    drafts.insert(&Draft::default()).await?;
+    assert_refused(drafts.count(field("review.stage").eq("Open")).await, "lacks `review.stage`");
+    Ok(())
+}

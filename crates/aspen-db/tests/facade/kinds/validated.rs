@@ -95,3 +95,58 @@ async fn a_part_that_the_first_documents_lack_is_read_by_its_type() -> Result<()
     assert_eq!(ids(books.raw(), Predicate::Everything).await?, "b");
     Ok(())
 }
+
+#[tokio::test]
+async fn unique_indexes_and_sql_need_no_stored_sample() -> Result<()> {
+    #[derive(Serialize, Deserialize, DocumentType)]
+    #[document(index(name = "once", fields(binding, printing), unique))]
+    struct Book {
+        isbn: Isbn,
+        #[serde(alias = "back")]
+        binding: Binding,
+        #[serde(default = "first")]
+        printing: Option<u8>,
+    }
+
+    let db = Aspen::memory().await?;
+    let books = db.collection::<Book>("books").await?;
+    put(books.raw(), "a", old_edition()).await?;
+    let same = Book { isbn: Isbn("978-2".into()), binding: Binding::Soft, printing: Some(1) };
+    assert_eq!(books.insert(&same).await.unwrap_err().kind(), ErrorKind::Conflict);
+    let rows = db.sql("SELECT binding, printing FROM books").await?;
+    assert_eq!(rows.deserialize::<(String, u8)>()?, [("Soft".to_owned(), 1)]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn elements_and_variants_that_come_later_show_their_defaults() -> Result<()> {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "as")]
+    enum Form {
+        Print(Edition),
+        Audio {
+            #[serde(default = "first")]
+            discs: Option<u8>,
+        },
+    }
+
+    #[derive(Serialize, Deserialize, DocumentType)]
+    #[document(index(name = "copies", fields("earlier[*].copies")))]
+    struct Book {
+        #[serde(flatten)]
+        form: Form,
+        earlier: Vec<Edition>,
+    }
+
+    let db = Aspen::memory().await?;
+    let stored = db.raw_collection("books", CollectionOptions::default()).await?;
+    put(&stored, "a", json!({"as": "Audio", "earlier": []})).await?;
+    let books = db.collection::<Book>("books").await?;
+    let print =
+        json!({"as": "Print", "isbn": "978-2", "binding": "Hard", "earlier": [old_edition()]});
+    put(&stored, "b", print).await?;
+    for condition in ["discs = 1", "printing = 1", "earlier.printing = 1", "earlier.copies = 0"] {
+        assert_eq!(books.count(filter(condition)?).await?, 1, "{condition}");
+    }
+    Ok(())
+}

@@ -1,5 +1,6 @@
 //! An application's description of its documents: the names, types and defaults of their fields.
 
+mod declared_field;
 mod describe;
 mod kinds_of_types;
 mod names;

@@ -52,10 +52,9 @@ impl Collection {
         reader: &Reader,
         mut query: Query,
     ) -> Result<(index::Collection<DocumentCodec>, Query), DocumentError> {
-        if self.model.as_ref().is_some_and(|model| model.lacks_samples()) {
-            // The query is right without them, only slower.
-            drop(self.complete_model().await);
-        }
+        let lacks_samples = || self.model.as_ref().is_some_and(|model| model.lacks_samples());
+        // The query is right without them, only slower.
+        let is_empty = lacks_samples() && self.complete_model().await.is_ok() && lacks_samples();
         let mut opened = self.opened();
         let mut catalogs = catalogs_for(&opened, reader).await?;
         let indexes = &opened.metadata.options.indexes;
@@ -87,7 +86,7 @@ impl Collection {
         }
         let inner = opened.records.inner.clone();
         let coerces = self.model.as_ref().is_some_and(|model| model.coerces);
-        let view = Arc::new(DocumentView { fields, opened, coerces, listed });
+        let view = Arc::new(DocumentView { fields, opened, coerces, is_empty, listed });
         Ok((index::Collection { inner, hints, view: Some(view) }, query))
     }
 

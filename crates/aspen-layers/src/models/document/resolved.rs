@@ -283,7 +283,7 @@ impl ResolvedField {
         body.reach(place, Arrays::Entered, |Reached { values, lacks, .. }| match lacks {
             Some(Missing::Id) => Ok(vec![self.form(id, &id.into())?]),
             Some(_) => Err(InvalidRequest::new(format!(
-                "document {id} lacks `{path}`, whose default is not a fixed value; store the field first, with a bulk change of all documents"
+                "document {id} lacks `{path}`, whose default is not a fixed value that its model shows; store the field first, with a bulk change of all documents"
             ))),
             None if name.starts_with(EXACT_PREFIX) => {
                 Ok(values.into_iter().map(exact_element).collect())
@@ -300,15 +300,17 @@ impl ResolvedField {
                 |own: &Vec<Value>| own.contains(value) && !self.doubtful.listed.contains(value);
             value.is_string() && place.kind.is_none() && !self.vague.as_ref().is_none_or(is_own)
         };
+        // A field that is read alone is null if it is missing.
+        let count = |found: &Reached<'_>| found.values.iter().filter(|it| !it.is_null()).count();
         let stored_count = body.reach(place, Arrays::Entered, |found| {
-            let may_lack = found.values.is_empty() || found.passes_array || place.path.is_each();
+            let may_lack = count(&found) == 0 || found.passes_array || place.path.is_each();
             let may_fill = (may_lack || found.is_filled) && (self.is_hidden || self.is_unsampled);
-            (may_fill || found.values.iter().any(may_change)).then_some(found.values.len())
+            (may_fill || found.values.iter().any(may_change)).then(|| count(&found))
         })?;
         let Some(stored_count) = stored_count else { return Ok(None) };
         // The type may read a field that it does not write.
         let keeps_values =
-            |read: &Value| place.reach(0, read, Arrays::Entered).values.len() >= stored_count;
+            |read: &Value| count(&place.reach(0, read, Arrays::Entered)) >= stored_count;
         Ok(reread(body.value()?).filter(keeps_values).map(Body::of))
     }
 

@@ -30,6 +30,8 @@ pub(super) struct DocumentView {
     pub(super) opened: Arc<OpenedCollection>,
     /// Whether the model also reads values of other types.
     pub(super) coerces: bool,
+    /// Whether the model has looked for samples, and found no document.
+    pub(super) is_empty: bool,
     /// The top-level fields of all documents that the query reads, if they are known.
     pub(super) listed: Option<FieldList>,
 }
@@ -149,7 +151,10 @@ impl DocumentView {
                 let tests = vec![Test::In(filled_in(indexed))];
                 Some(Doubt { tests, ..Doubt::default() })
             }
-            () if own == of_index => nulls(has_computed && !indexed.path.is_each()),
+            () if own == of_index => {
+                let may_be_fixed = field.is_unsampled && !self.is_empty;
+                nulls(has_computed && (may_be_fixed || !indexed.path.is_each()))
+            }
             () if of_index.is_empty() => {
                 nulls(has_computed || own.iter().any(|it| differs_from_null(field, it)))
             }

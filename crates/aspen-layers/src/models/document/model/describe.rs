@@ -14,6 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
+use super::declared_field::{DeclaredField, reread};
 use super::kinds_of_types::{kind_of, samples};
 use super::probe::{Probe, Request, Seen};
 use super::tagged::escaped;
@@ -27,20 +28,22 @@ const DESCRIBED_DEPTH_MAX: usize = 32;
 impl Model {
     /// Returns the model of a type.
     pub fn of<T: Serialize + DeserializeOwned>() -> Self {
-        Self::of_struct::<T>(&[], Vec::new())
+        Self::of_struct::<T>(&[], Vec::new(), Vec::new())
     }
 
-    /// For the derive macro, which also knows the `names` of a struct that has `flattened` fields.
+    /// For the derive macro, which also knows a struct's `names`, and its plain and flattened fields.
     #[doc(hidden)]
     pub fn of_struct<T: Serialize + DeserializeOwned>(
         names: &'static [&'static str],
+        fields: Vec<Option<DeclaredField>>,
         flattened: Vec<Self>,
     ) -> Self {
         let rust_type = RustType {
             name: std::any::type_name::<T>(),
             enter: |probe| drop(probe.enter(PhantomData::<T>)),
-            reread: |document| serde_json::to_value(T::deserialize(document).ok()?).ok(),
+            reread: reread::<T>,
             names,
+            fields: fields.into_iter().flatten().collect(),
             flattened,
         };
         rust_type.describe(&[])
@@ -60,6 +63,7 @@ pub(super) struct RustType {
     enter: fn(Probe<'_, '_>),
     pub(super) reread: Reread,
     names: &'static [&'static str],
+    fields: Vec<DeclaredField>,
     flattened: Vec<Model>,
 }
 
@@ -69,6 +73,7 @@ impl RustType {
         let mut describer = Describer {
             enter: self.enter,
             reread: self.reread,
+            fields: self.fields.clone(),
             own_names: (!flattened.is_empty()).then_some(self.names),
             candidates: [&samples()[..], stored].concat(),
             shapes: Vec::new(),
@@ -118,6 +123,7 @@ fn name_of(step: &Value) -> String {
 struct Describer {
     enter: fn(Probe<'_, '_>),
     reread: Reread,
+    fields: Vec<DeclaredField>,
     own_names: Option<&'static [&'static str]>,
     candidates: Vec<Value>,
     shapes: Vec<Shape>,
@@ -308,20 +314,22 @@ impl Describer {
 
     fn finish(mut self, rust_type: RustType) -> Model {
         for (path, at) in std::mem::take(&mut self.structs) {
-            let document =
-                self.samples[at].as_ref().and_then(|it| self.written_document(&path, it));
+            let (path, sample) = (self.stored(path), self.samples[at].as_ref());
+            let document = sample.and_then(|it| self.written_document(&path, it));
             self.shapes[at].is_unsampled |= document.is_none();
         }
-        for (path, at, place, is_optional) in std::mem::take(&mut self.defaulted) {
-            let unknown = if is_optional { Missing::Null } else { Missing::Unknown };
-            let missing = self.default_of(&path, at, place, is_optional).unwrap_or(unknown);
-            self.shapes[at].members[place].fallback.missing = missing;
-        }
         for (path, at) in std::mem::take(&mut self.enums) {
+            let path = self.stored(path);
             self.separate_aliases(&path, at);
             self.join_aliases(&path, at);
         }
+        for (path, at, place, is_optional) in std::mem::take(&mut self.defaulted) {
+            let unknown = if is_optional { Missing::Null } else { Missing::Unknown };
+            let missing = self.default_of(&self.stored(path), at, place, is_optional);
+            self.shapes[at].members[place].fallback.missing = missing.unwrap_or(unknown);
+        }
         for (path, at, variants) in std::mem::take(&mut self.tagged) {
+            let path = self.stored(path);
             self.note_doubtful(&path, at, &variants);
             match variants.into_iter().collect::<Option<Vec<_>>>() {
                 Some(all) => drop(self.describe_tagged(&path, at, &all)),
@@ -369,6 +377,10 @@ impl Describer {
         let Shape { holds, choices, .. } = &self.shapes[*shape];
         let may_vary =
             holds.kind().is_some_and(|kind| !kind.is_numeric() && kind != FieldKind::List);
+        if let Some(field) = self.field_at(&path.then(at, name.as_str())).filter(|_| at == 0) {
+            let varies = may_vary && field.missing != Missing::Null;
+            return Some(if varies { Missing::Unknown } else { field.missing.clone() });
+        }
         Some(match written(None)? {
             Some(Value::Null) => Missing::Null,
             Some(value) if may_vary || written(None)?.as_ref() != Some(&value) => Missing::Unknown,
@@ -376,10 +388,29 @@ impl Describer {
             None if is_optional => Missing::Null,
             // The default is the value that `skip_serializing_if` leaves out.
             None => {
-                let mut all = choices.iter().chain(&self.candidates);
-                Missing::Value(all.find(|value| written(Some(value)) == Some(None))?.clone())
+                let is_skipped = |value: &&Value| written(Some(value)) == Some(None);
+                // The names of a variant that is never written do not show which one is its own.
+                (choices.iter().filter(is_skipped).count() < 2).then_some(())?;
+                Missing::Value(choices.iter().chain(&self.candidates).find(is_skipped)?.clone())
             }
         })
+    }
+
+    /// Replaces the aliases in a path, which serde may list before the names that it writes.
+    fn stored(&self, mut path: Path) -> Path {
+        for (step, parent) in path.steps.iter_mut().zip(&path.parents) {
+            if let Some(member) =
+                step.as_str().and_then(|it| self.shapes[*parent].member_or_alias(it))
+            {
+                *step = member.name.as_str().into();
+            }
+        }
+        path
+    }
+
+    /// Returns the top-level field that a path begins with, if the derive macro has described it.
+    fn field_at(&self, path: &Path) -> Option<&DeclaredField> {
+        self.fields.iter().find(|field| path.steps.first().is_some_and(|it| it == field.name))
     }
 
     /// Puts a value into a sample document, and returns it as the type writes it.
@@ -399,6 +430,6 @@ impl Describer {
             }
             document = outer;
         }
-        catch_unwind(|| (self.reread)(&document)).ok()?
+        self.field_at(path).map_or_else(|| (self.reread)(&document), |it| it.reread_in(&document))
     }
 }

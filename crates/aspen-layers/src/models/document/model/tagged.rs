@@ -4,11 +4,11 @@
 //! of each variant. A name is one of the enum's if adding it to a sample has an effect.
 
 use std::collections::BTreeMap;
-use std::panic::catch_unwind;
 
 use serde_json::{Value, json};
 
 use super::Reread;
+use super::declared_field::DeclaredField;
 use crate::FieldKind;
 use crate::models::declared::{Fallback, Missing, UnionClass};
 
@@ -129,7 +129,9 @@ pub(super) fn defaults(
 #[derive(Clone, Debug)]
 pub(super) struct TaggedEnum {
     pub(super) reread: Reread,
-    /// A whole document for each variant, as the type writes it.
+    /// If it is set, the documents have only this field.
+    pub(super) field: Option<DeclaredField>,
+    /// A document for each variant, as the type writes it.
     pub(super) documents: Vec<Value>,
     /// The JSON Pointer of the enum in those documents.
     pub(super) pointer: String,
@@ -144,7 +146,9 @@ impl TaggedEnum {
             let values = [json!(null), json!(false), json!(0), json!(""), json!([]), json!({})];
             let read = |name, value| {
                 let changed = with_field(document, &self.pointer, name, value)?;
-                catch_unwind(|| (self.reread)(&changed)).ok()?
+                self.field
+                    .as_ref()
+                    .map_or_else(|| (self.reread)(&changed), |it| it.reread_in(&changed))
             };
             values.iter().any(|value| read(name, value) != read(NO_NAME, value))
         };

@@ -106,8 +106,10 @@ impl Describer {
         // An adjacently tagged enum has its fields in its content.
         let documents = documents.filter(|_| self.shapes[at].holds == ValueType::Any)?;
         let defaults = tagged::defaults(&tag, variants, &|variant| self.written(path, variant));
+        let field = self.field_at(path).cloned();
         self.shapes[at].enums.push(TaggedEnum {
             reread: self.reread,
+            field,
             documents,
             pointer,
             defaults,
