@@ -200,6 +200,14 @@ async fn flattened_and_adjacently_tagged_enums_show_their_defaults() -> Result<(
     Ok(())
 }
 
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "is")]
+enum Origin {
+    Known,
+    #[serde(other)]
+    Unknown,
+}
+
 #[tokio::test]
 async fn the_variants_of_every_form_of_enum_are_checked() -> Result<()> {
     #[derive(Serialize, Deserialize)]
@@ -217,14 +225,6 @@ async fn the_variants_of_every_form_of_enum_are_checked() -> Result<()> {
         Count(u8),
         #[serde(alias = "Words")]
         Text(String),
-    }
-
-    #[derive(Serialize, Deserialize)]
-    #[serde(tag = "is")]
-    enum Origin {
-        Known,
-        #[serde(other)]
-        Unknown,
     }
 
     #[derive(Serialize, Deserialize)]
@@ -259,15 +259,6 @@ async fn the_variants_of_every_form_of_enum_are_checked() -> Result<()> {
     ] {
         assert_eq!(workers.count(filter(condition)?).await?, 1, "{condition}");
     }
-    workers.raw().create_index(DocumentIndex::new("by_origin").field("origin.is"), drop).await?;
-    let newer = json!({
-        "work": "Idle",
-        "note": {"t": "Count", "c": 1},
-        "origin": {"is": "Newer"},
-        "log": {"level": "Info", "type": "reset"},
-    });
-    put(workers.raw(), "b", newer).await?;
-    assert_eq!(workers.using_index("by_origin").count(field("origin.is").eq("Unknown")).await?, 1);
     for (condition, cause) in [
         (r#"work != "Idel""#, "one of"),
         (r#"log.level != "info""#, "one of"),
@@ -382,5 +373,22 @@ async fn a_skipped_default_is_not_taken_for_its_alias() -> Result<()> {
     assert_eq!(db.sql("SELECT stage FROM tasks").await?.deserialize::<String>()?, ["Open"]);
     drafts.insert(&Draft::default()).await?;
     assert_refused(drafts.count(field("review.stage").eq("Open")).await, "lacks `review.stage`");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_index_finds_the_tags_that_a_type_reads_as_its_other_variant() -> Result<()> {
+    #[derive(Serialize, Deserialize, DocumentType)]
+    #[document(index(name = "by_origin", fields("origin.is")))]
+    struct Part {
+        origin: Origin,
+    }
+
+    let db = Aspen::memory().await?;
+    let parts = db.collection::<Part>("parts").await?;
+    for tag in ["Known", "Newer"] {
+        put(parts.raw(), tag, json!({"origin": {"is": tag}})).await?;
+    }
+    assert_eq!(parts.using_index("by_origin").count(field("origin.is").eq("Unknown")).await?, 1);
     Ok(())
 }

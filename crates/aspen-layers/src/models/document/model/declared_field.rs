@@ -1,4 +1,4 @@
-//! What the derive macro knows about a top-level field.
+//! Top-level fields, as the derive macro describes them.
 //!
 //! It shows the field's default and aliases without a sample of the whole document, which a
 //! validated sibling may prevent, and also where the document would skip the field.
