@@ -32,7 +32,7 @@ pub(super) fn reread<T: Serialize + DeserializeOwned>(value: &Value) -> Option<V
     catch_unwind(|| serde_json::to_value(T::deserialize(value).ok()?).ok()).ok()?
 }
 
-/// A field's type. Method calls fall back to [`OpaqueType`] if it lacks serde's traits.
+/// A field's type. Method calls fall back to `OpaqueType` if it lacks serde's traits.
 pub struct FieldType<T>(PhantomData<T>);
 
 pub struct OpaqueType;
