@@ -21,11 +21,14 @@ pub struct DeclaredField {
     pub(super) missing: Missing,
 }
 
-impl DeclaredField {
-    /// Returns a document with only this field, as its type writes it.
-    pub(super) fn reread_in(&self, document: &Value) -> Option<Value> {
-        Some(json!({ self.name: (self.reread)(document.get(self.name)?)? }))
-    }
+/// Returns a document as its type writes it, or only this `field` of it.
+pub(super) fn reread_document(
+    whole: Reread,
+    field: Option<&DeclaredField>,
+    document: &Value,
+) -> Option<Value> {
+    let Some(DeclaredField { name, reread, .. }) = field else { return whole(document) };
+    Some(json!({ *name: reread(document.get(name)?)? }))
 }
 
 pub(super) fn reread<T: Serialize + DeserializeOwned>(value: &Value) -> Option<Value> {

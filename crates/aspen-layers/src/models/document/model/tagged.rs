@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::Reread;
-use super::declared_field::DeclaredField;
+use super::declared_field::{DeclaredField, reread_document};
 use crate::FieldKind;
 use crate::models::declared::{Fallback, Missing, UnionClass};
 
@@ -146,9 +146,7 @@ impl TaggedEnum {
             let values = [json!(null), json!(false), json!(0), json!(""), json!([]), json!({})];
             let read = |name, value| {
                 let changed = with_field(document, &self.pointer, name, value)?;
-                self.field
-                    .as_ref()
-                    .map_or_else(|| (self.reread)(&changed), |it| it.reread_in(&changed))
+                reread_document(self.reread, self.field.as_ref(), &changed)
             };
             values.iter().any(|value| read(name, value) != read(NO_NAME, value))
         };

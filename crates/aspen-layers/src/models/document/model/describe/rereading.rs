@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::super::declared_field::DeclaredField;
+use super::super::declared_field::{DeclaredField, reread_document};
 use super::super::{Member, Shape, ValueType};
 use super::{Describer, Path, name_of};
 use crate::FieldKind;
@@ -79,6 +79,6 @@ impl Describer {
             }
             document = outer;
         }
-        self.field_at(path).map_or_else(|| (self.reread)(&document), |it| it.reread_in(&document))
+        reread_document(self.reread, self.field_at(path), &document)
     }
 }
